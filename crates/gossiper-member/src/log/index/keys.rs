@@ -338,8 +338,8 @@ impl Keys {
 
     /// Lets a start add many values without sorting each in. The caller must not read the values in order until
     /// [`restore_order`](Self::restore_order).
-    pub(crate) fn suspend_order(&mut self) {
-        self.values.suspend_order();
+    pub(crate) fn suspend_order(&mut self, expected_keys: &mut usize) {
+        self.values.suspend_order(expected_keys);
     }
 
     pub(crate) fn restore_order(&mut self) {

@@ -209,7 +209,7 @@ impl Loader {
                 index.change_topic(&name, times.now, |topic, _| topic.removed = removed);
                 index.topics.set_noted(&name, true);
             }
-            let passed = expiry.passed.get(&*name);
+            let (passed, mut expected_keys) = (expiry.passed.get(&*name), spool.new_keys);
             index.change_topic(&name, times.now, |topic, fx| {
                 for head in spool.drain(&mut self.keys) {
                     let Spooled {
@@ -242,7 +242,7 @@ impl Loader {
                         topic.restore_implied_loss(position);
                     }
                     if let Some(keys) = topic.keys_mut() {
-                        keys.suspend_order();
+                        keys.suspend_order(&mut expected_keys);
                     }
                 }
                 if let Some(keys) = topic.keys_mut() {

@@ -101,11 +101,14 @@ impl<C: Chunk> Packed<C> {
 
     /// The spot of the first entry that isn't `before`. It can be the end of the last chunk.
     fn seek(&self, before: impl Fn(&C::Key) -> bool) -> Spot {
-        let chunk = self.chunks().partition_point(|it| before(it.key(it.count() - 1)));
-        let Some(entries) = self.chunks().get(chunk) else {
+        let ends_before = |chunk: &C| before(chunk.key(chunk.count() - 1));
+        // Positions rise, so most new entries belong at the end.
+        if self.chunks().last().is_none_or(ends_before) {
             let at = self.chunks().last().map_or(0, C::count);
-            return Spot { chunk: chunk.saturating_sub(1), at };
-        };
+            return Spot { chunk: self.chunks().len().saturating_sub(1), at };
+        }
+        let chunk = self.chunks().partition_point(ends_before);
+        let entries = &self.chunks()[chunk];
         let (mut low, mut high) = (0, entries.count());
         while low < high {
             let middle = low.midpoint(high);

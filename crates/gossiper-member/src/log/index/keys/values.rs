@@ -35,11 +35,13 @@ impl Default for Values {
 
 impl Values {
     /// Gives up the order until [`restore_order`](Self::restore_order). The values of a single chunk are cheaper to keep sorted.
-    pub(super) fn suspend_order(&mut self) {
+    ///
+    /// It uses up `expected_keys`. Otherwise, a topic that was cleared a thousand times would allocate the largest table each time.
+    pub(super) fn suspend_order(&mut self, expected_keys: &mut usize) {
         if let Self::Sorted(sorted) = self
             && sorted.len() > CHUNK_MAX
         {
-            let mut unsorted = Box::<Unsorted<Named>>::default();
+            let mut unsorted = Box::new(Unsorted::expecting(mem::take(expected_keys)));
             mem::take(sorted).into_values().for_each(|it| _ = unsorted.insert(it));
             *self = Self::Replaying(unsorted);
         }

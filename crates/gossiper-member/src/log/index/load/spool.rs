@@ -77,6 +77,8 @@ impl KeyNames {
 pub(super) struct Spool {
     runs: Vec<Vec<u8>>,
     last: Position,
+    /// How many names of keys came up in this topic first. It has at least so many keys, unless some have ended.
+    pub(super) new_keys: usize,
 }
 
 impl Spool {
@@ -93,10 +95,12 @@ impl Spool {
         for number in [position.0, head.published.0 as u64, bytes.into(), lifetime] {
             put_number(&mut out, number);
         }
+        let known_keys = keys.names.len();
         match head.meaning {
             None => put_bytes(&mut out, &[]),
             Some(meaning) => put_meaning(&mut out, meaning, head.topic, head.bare_bytes, keys),
         }
+        self.new_keys += keys.names.len() - known_keys;
         let has_risen = mem::replace(&mut self.last, position) < position;
         match self.runs.last_mut().filter(|run| has_risen && run.len() + out.len() <= RUN_BYTES) {
             Some(run) => {
@@ -106,8 +110,13 @@ impl Spool {
                 run.extend(out);
             }
             None => {
+                // A topic that has filled one run will probably fill the next, and growing in steps copies each byte five times.
+                let has_filled_a_run = has_risen && !self.runs.is_empty();
+                let mut run =
+                    Vec::with_capacity(if has_filled_a_run { RUN_BYTES } else { out.len() });
+                run.extend(out);
                 self.runs.reserve_exact(1);
-                self.runs.push(out.as_slice().into());
+                self.runs.push(run);
             }
         }
     }

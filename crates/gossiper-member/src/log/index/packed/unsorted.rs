@@ -48,6 +48,11 @@ fn swap<T>(chunks: &mut [List<T>], one: u32, other: u32) {
 }
 
 impl<T: Keyed<Key = str>> Unsorted<T> {
+    /// The table has room for so many names, and grows if more come.
+    pub(crate) fn expecting(names: usize) -> Self {
+        Self { places: HashTable::with_capacity(names), ..Self::default() }
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.places.len()
     }
@@ -125,12 +130,12 @@ impl<T: Keyed<Key = str>> Unsorted<T> {
         drop(places);
         let mut order = Vec::from_iter((0..len as u32).map(|place| Ranked { part: 0, place }));
         sort_by_name(&mut order, |place| at(&chunks, place).key());
+        let mut sources = Vec::from_iter(order.into_iter().map(|it| it.place));
         // Each cycle of the permutation takes its first value along, until that value has reached its own place.
         for first in 0..len as u32 {
             let mut gap = first;
             loop {
-                let source = order[gap as usize].place;
-                order[gap as usize].place = gap;
+                let source = mem::replace(&mut sources[gap as usize], gap);
                 if source == first {
                     break;
                 }
@@ -229,8 +234,9 @@ mod tests {
         #[test]
         fn it_behaves_like_a_map_and_ends_sorted(
             steps in vec((name(), prop::bool::weighted(0.7)), 0..300),
+            expected in 0..100_usize,
         ) {
-            let (mut unsorted, mut model) = (Unsorted::default(), BTreeMap::new());
+            let (mut unsorted, mut model) = (Unsorted::expecting(expected), BTreeMap::new());
             for (number, (name, is_set)) in steps.iter().enumerate() {
                 let (old, expected) = if *is_set {
                     (unsorted.insert(Entry(name.clone(), number)), model.insert(&**name, number))
