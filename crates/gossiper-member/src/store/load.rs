@@ -11,7 +11,7 @@ use super::entry::{FILE_HEADER, FileHeader, Shape, is_lost, newer, read};
 use super::scan::{Extent, Scan};
 use super::{ALL_NOTES, Count, FILES, Location, MUST_KNOW, NOTE, Sealed, Store};
 
-/// A node would have to write 32 PB to reach a file with this number. Far beyond it, new files would have no numbers left.
+/// A node that began a file each second would reach this number after 68 years. Far beyond it, new files would have no numbers left.
 const NUMBER_MAX: u32 = 1 << 31;
 
 /// Where a note is, and where its previous value is.

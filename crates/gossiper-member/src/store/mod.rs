@@ -527,8 +527,8 @@ impl Store {
     }
 
     /// After a failure, the file may have anything behind its last sync, and another attempt
-    /// could succeed without reason. So nothing is written to it any more.
-    fn give_up(&mut self) {
+    /// could succeed without reason. So nothing is written to it any more. Whatever waits for a sync is discarded.
+    pub(crate) fn give_up(&mut self) {
         self.pending = Pending::default();
         self.owes_notes = true;
         let Some(&Active { number, synced, live_synced, .. }) = self.active.as_ref() else {

@@ -269,6 +269,10 @@ impl Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         if self.is_restoring {
+            // The start has failed, so the notes that it has changed halfway must not last.
+            if let Some(store) = &mut self.store {
+                store.give_up();
+            }
             return;
         }
         self.store_hidden();

@@ -26,6 +26,10 @@ fn start(disk: &Faulty) -> io::Result<Writer> {
     Writer::open(Box::new(disk.clone()), FILE_BYTES, Retentions::default(), 1, now())
 }
 
+fn notes_on(disk: &Faulty) -> Vec<(String, Bytes)> {
+    store_on(disk).notes().map(|(name, value)| (name.to_owned(), value.clone())).collect()
+}
+
 #[test]
 fn a_start_that_fails_leaves_the_notes_as_they_are() {
     // The note "held" ends in the middle of a stream, and the start fails before it reads "newest".
@@ -33,19 +37,21 @@ fn a_start_that_fails_leaves_the_notes_as_they_are() {
     let mut store = store_on(&disk);
     store.set_note("newest", 1_000_u64.to_le_bytes().to_vec().into());
     store.sync().unwrap();
-    let notes =
-        |store: Store| Vec::from_iter(store.notes().map(|it| (it.0.to_owned(), it.1.clone())));
-    let before = notes(store);
+    drop(store);
+    let before = notes_on(&disk);
     assert!(start(&disk).is_err());
-    assert_eq!(notes(store_on(&disk)), before);
+    assert_eq!(notes_on(&disk), before);
 }
 
 #[test]
 fn a_last_position_or_epochs_that_no_node_writes_are_refused() {
     // Two epochs begin at the positions 9 and 1, each after a number of four bytes.
     for (name, numbers) in [("newest", &[u64::MAX][..]), ("log", &[9 << 32, 0, 1, 0, 0])] {
-        let error = start(&folder_with(name, numbers)).map(drop).unwrap_err();
+        let disk = folder_with(name, numbers);
+        let before = notes_on(&disk);
+        let error = start(&disk).map(drop).unwrap_err();
         assert!(error.to_string().contains("impossible record"), "{name}: {error}");
+        assert_eq!(notes_on(&disk), before, "{name}");
     }
 }
 
@@ -60,10 +66,14 @@ fn held_and_hidden_ranges_may_be_inverted_or_endless() {
 
 proptest! {
     #[test]
-    fn no_extreme_numbers_in_a_note_make_a_start_panic(
+    fn no_extreme_numbers_in_a_note_make_a_start_panic_or_fail_halfway(
         name in select(&["held", "newest", "hidden", "clock", "log", "passed t", "gaps"][..]),
         numbers in vec(select(&[0, 1, 2, 7, 1 << 63, u64::MAX >> 1, u64::MAX][..]), 1..8),
     ) {
-        _ = start(&folder_with(name, &numbers));
+        let disk = folder_with(name, &numbers);
+        let before = notes_on(&disk);
+        if start(&disk).is_err() {
+            assert_eq!(notes_on(&disk), before);
+        }
     }
 }
