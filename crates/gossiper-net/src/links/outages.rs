@@ -140,6 +140,8 @@ pub(super) struct Outages {
     probes: HashMap<String, Cause>,
     /// When a member last said that it talks to another node with this node's name.
     displaced: Option<Instant>,
+    /// When a host last refused this node's probes in the way that it refuses a twin's.
+    turned_away: Option<Instant>,
     /// Why this node can't store messages. The text is empty if the error is unknown.
     pub(super) storage_error: Option<Arc<str>>,
 }
@@ -147,8 +149,9 @@ pub(super) struct Outages {
 impl Outages {
     pub(super) fn new(me: &Greeting, started: Instant) -> Self {
         let (records, heard, probes) = Default::default();
+        let (displaced, turned_away, storage_error) = Default::default();
         let mut outages =
-            Self { started, records, heard, probes, displaced: None, storage_error: None };
+            Self { started, records, heard, probes, displaced, turned_away, storage_error };
         // A twin that knocks here is left out, like the twin of a connected member.
         outages.on_connected(&me.member.name, Run::of(me), 0, started);
         outages
@@ -273,12 +276,18 @@ impl Outages {
 
     /// Whether members talk to another node with this node's name.
     pub(super) fn is_displaced(&self, now: Instant) -> bool {
-        self.displaced.is_some_and(|at| now - at < DIALS_WITHIN)
+        let is_recent = |at: Instant| now - at < DIALS_WITHIN;
+        // A node that restarts slowly refuses probes, too. So refusals count only while no connection but our own record is open.
+        let is_alone = || self.records.values().filter(|it| it.open.is_some()).count() <= 1;
+        self.displaced.is_some_and(is_recent)
+            || self.turned_away.is_some_and(is_recent) && is_alone()
     }
 
     /// A discovery probe has failed for this cause, or none was needed.
     pub(super) fn on_probed(&mut self, host: &str, cause: Option<Cause>, now: Instant) {
-        self.note_displacement(cause.as_ref(), now);
+        if cause == Some(Cause::LocalSameName) {
+            self.turned_away = Some(now);
+        }
         match cause {
             Some(cause) => self.probes.insert(host.to_owned(), cause),
             None => self.probes.remove(host),

@@ -135,6 +135,20 @@ fn another_secret_at_one_of_several_addresses_counts_only_if_the_member_runs() {
 }
 
 #[test]
+fn refused_probes_suggest_a_twin_only_to_a_node_without_connections() {
+    let mut story = Story::new();
+    story.outages.on_probed(ADDRESS, Some(Cause::LocalSameName), story.at(1));
+    assert!(story.outages.is_displaced(story.at(2)));
+    story.connect(1, 3);
+    assert!(!story.outages.is_displaced(story.at(3)));
+    story.outages.on_probed("10.0.0.3:7000", Some(Cause::LocalSameName), story.at(4));
+    assert!(!story.outages.is_displaced(story.at(4)));
+    // A member's own word counts in any case.
+    story.fail(Cause::LocalSameName, false, 5);
+    assert!(story.outages.is_displaced(story.at(5)));
+}
+
+#[test]
 fn a_run_that_keeps_losing_against_another_has_the_same_name() {
     let mut story = Story::new();
     story.connect(1, 0);
