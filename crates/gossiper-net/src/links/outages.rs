@@ -141,7 +141,7 @@ pub(super) struct Outages {
     /// When a member last said that it talks to another node with this node's name.
     displaced: Option<Instant>,
     /// When a host last refused this node's probes in the way that it refuses a twin's.
-    turned_away: Option<Instant>,
+    probe_refused: Option<Instant>,
     /// Why this node can't store messages. The text is empty if the error is unknown.
     pub(super) storage_error: Option<Arc<str>>,
 }
@@ -149,9 +149,9 @@ pub(super) struct Outages {
 impl Outages {
     pub(super) fn new(me: &Greeting, started: Instant) -> Self {
         let (records, heard, probes) = Default::default();
-        let (displaced, turned_away, storage_error) = Default::default();
+        let (displaced, probe_refused, storage_error) = Default::default();
         let mut outages =
-            Self { started, records, heard, probes, displaced, turned_away, storage_error };
+            Self { started, records, heard, probes, displaced, probe_refused, storage_error };
         // A twin that knocks here is left out, like the twin of a connected member.
         outages.on_connected(&me.member.name, Run::of(me), 0, started);
         outages
@@ -277,16 +277,17 @@ impl Outages {
     /// Whether members talk to another node with this node's name.
     pub(super) fn is_displaced(&self, now: Instant) -> bool {
         let is_recent = |at: Instant| now - at < DIALS_WITHIN;
-        // A node that restarts slowly refuses probes, too. So refusals count only while no connection but our own record is open.
+        // A node that restarts slowly refuses probes, too. So refusals count only at a node without connections.
+        // The local node's own record is always open.
         let is_alone = || self.records.values().filter(|it| it.open.is_some()).count() <= 1;
         self.displaced.is_some_and(is_recent)
-            || self.turned_away.is_some_and(is_recent) && is_alone()
+            || self.probe_refused.is_some_and(is_recent) && is_alone()
     }
 
     /// A discovery probe has failed for this cause, or none was needed.
     pub(super) fn on_probed(&mut self, host: &str, cause: Option<Cause>, now: Instant) {
         if cause == Some(Cause::LocalSameName) {
-            self.turned_away = Some(now);
+            self.probe_refused = Some(now);
         }
         match cause {
             Some(cause) => self.probes.insert(host.to_owned(), cause),

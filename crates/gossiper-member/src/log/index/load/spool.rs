@@ -77,7 +77,7 @@ impl KeyNames {
 pub(super) struct Spool {
     runs: Vec<Vec<u8>>,
     last: Position,
-    /// How many names of keys came up in this topic first. It has at least so many keys, unless some have ended.
+    /// How many names this topic has added to [`KeyNames`]. That estimates its number of keys, which sizes the replay's hash table.
     pub(super) new_keys: usize,
 }
 

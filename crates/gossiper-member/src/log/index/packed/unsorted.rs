@@ -130,6 +130,7 @@ impl<T: Keyed<Key = str>> Unsorted<T> {
         drop(places);
         let mut order = Vec::from_iter((0..len as u32).map(|place| Ranked { part: 0, place }));
         sort_by_name(&mut order, |place| at(&chunks, place).key());
+        // The cycles jump at random, and miss the processor's cache less often in this smaller list.
         let mut sources = Vec::from_iter(order.into_iter().map(|it| it.place));
         // Each cycle of the permutation takes its first value along, until that value has reached its own place.
         for first in 0..len as u32 {
