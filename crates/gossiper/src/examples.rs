@@ -36,11 +36,13 @@ macro_rules! example {
 
 const PYTHON_STARTER: [Example; 1] = [example!("starter.py", "the node that you begin with")];
 
-const PYTHON_SOLUTIONS: [Example; 5] = [
+const PYTHON_SOLUTIONS: [Example; 7] = [
     example!("fanout.py", "a solution of task 1"),
     example!("rounds.py", "a solution of task 2"),
     example!("failure.py", "a solution of task 3"),
     example!("hybrid.py", "a solution of task 4"),
+    example!("everyone.py", "a node that tells everyone, without gossip"),
+    example!("push_pull.py", "a solution of task 2 that also pulls"),
     example!("node.py", "a node for Gossip Glomers"),
 ];
 

@@ -1,0 +1,84 @@
+#!/usr/bin/env python3
+"""Task 2 with pulling: like rounds.py, but a peer answers a sync with what its sender lacks."""
+
+import json
+import random
+import sys
+import threading
+import time
+from itertools import count
+from typing import Any
+
+Body = dict[str, Any]
+K = 2
+INTERVAL = float(sys.argv[1]) if len(sys.argv) > 1 else 1.0  # seconds
+
+name = ""
+peers: list[str] = []
+values: list[Any] = []
+lock = threading.Lock()
+msg_ids = count()  # The course's samples number the replies from 0.
+
+
+def send(dest: str, body: Body) -> None:
+    # Unlike `print`, a single write keeps the lines of two threads apart.
+    line = json.dumps({"src": name, "dest": dest, "body": body}) + "\n"
+    sys.stdout.buffer.write(line.encode())
+    sys.stdout.buffer.flush()
+
+
+def reply(request: Body, **fields: Any) -> None:
+    kind, msg_id = request["body"]["type"], request["body"].get("msg_id")
+    if msg_id is not None:
+        ids = {"in_reply_to": msg_id, "msg_id": next(msg_ids)}
+        send(request["src"], {"type": f"{kind}_ok", **fields, **ids})
+
+
+def merge(offered: list[Any]) -> int:
+    known = len(values)
+    for value in offered:
+        if value not in values:
+            values.append(value)
+    return len(values) - known
+
+
+def gossip_round() -> None:
+    # Even an empty list is worth sending, because it asks the peer for all its values.
+    for peer in random.sample(peers, min(K, len(peers))):
+        send(peer, {"type": "gossip_sync", "messages": values})
+
+
+def timer() -> None:
+    while True:
+        time.sleep(INTERVAL)
+        with lock:
+            gossip_round()
+
+
+threading.Thread(target=timer, daemon=True).start()
+for line in sys.stdin:
+    message = json.loads(line)
+    body = message["body"]
+    with lock:
+        if body["type"] == "init":
+            name = body["node_id"]
+            peers = [node for node in body["node_ids"] if node != name]
+            reply(message)
+        elif body["type"] == "topology":
+            reply(message)  # This task needs none, but `gossiper test` and `play` send one.
+        elif body["type"] == "read":
+            reply(message, messages=values)
+        elif body["type"] == "broadcast":
+            merge([body["message"]])
+            reply(message)
+        elif body["type"] == "gossip_sync":
+            reply(message, new_count=merge(body["messages"]))
+            missing = [value for value in values if value not in body["messages"]]
+            if missing and message["src"] in peers:
+                send(message["src"], {"type": "gossip_missing", "messages": missing})
+        elif body["type"] == "gossip_missing":
+            merge(body["messages"])  # This type gets no answer, so the exchange ends here.
+        elif body["type"] == "gossip_round":
+            reply(message, peers_contacted=min(K, len(peers)), messages_sent=len(values))
+            if values:  # On this request, the task wants no sync from a node without values.
+                gossip_round()
