@@ -29,15 +29,15 @@ declare module "built:steps.json" {
 declare module "compare:figures.js" {
   type Comparison = import("./protocol.js").Comparison;
   type Row = import("./protocol.js").Row;
-  type Spread = import("./protocol.js").Spread;
   export interface Look {
     color: string;
     width: number;
     dash?: number[];
   }
-  type Format = (value: number) => string;
-  export const COLUMNS: [title: string, key: string, format: Format, definition: string][];
-  export function cell(spread: Spread | null, key: string, format: Format): HTMLElement;
+  export type Key = "reached" | "complete" | "time_ms" | "rounds" | "other_messages_per_value";
+  export const COLUMNS: Record<Key, { title: string; meaning: string; format(value: number, comparison: Comparison): string }>;
+  export function cell(row: Row, key: Key, comparison: Comparison): HTMLElement;
+  export function intervalOf(row: Row): string;
   export function swatch(look: Look): SVGElement;
   export function coveragePanel(
     box: HTMLElement, comparison: Comparison, one: Comparison["cases"][number], options: { lines: (Row & { look: Look })[]; height: number },

@@ -52,10 +52,14 @@ export type News =
 export type Spread = Record<"min" | "median" | "max", number | null>;
 
 /** One program in one setting, as docs/learn/compare.md describes it. */
-export type Row = Record<"reached" | "time_ms" | "rounds" | "round_ms" | "messages_per_value", Spread | null> & {
+export type Row = Record<"reached" | "complete" | "time_ms" | "rounds" | "round_ms" | "messages_per_value", Spread | null> & {
   program: string;
   runs: number;
   problems: string[];
+  /** Figures that 0.8.0 has stored lack these three fields. */
+  still_sending?: boolean;
+  empty_replies_per_value?: Spread | null;
+  other_messages_per_value?: Spread | null;
 };
 
 /** The output of `gossiper compare --json`. */

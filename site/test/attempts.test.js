@@ -34,19 +34,25 @@ test("figures from other settings or a newer version aren't shown, and the newer
   assert.equal(items["gossiper-figures-rounds"], '{"version":2}');
 });
 
-test("whatever a run lacks, each task's sentence is whole, and claims all nodes only if values reached them", () => {
-  const spread = (median) => ({ median });
+test("whatever a run lacks, each task's sentences are whole, and claim only what the run has shown", () => {
   const rows = [
-    { reached: spread(1), time_ms: spread(300), rounds: spread(3), round_ms: spread(100) },
-    { reached: spread(1), time_ms: spread(300), rounds: null, round_ms: null },
-    { reached: spread(0.5), time_ms: spread(null), rounds: spread(null), round_ms: spread(9000) },
-  ].map((row) => ({ ...row, runs: 1, messages_per_value: spread(30) }));
+    { reached: 1, time: "300 ms", rounds: 3, still_sending: true },
+    { reached: 1, time: "300 ms", rounds: 0.3, still_sending: true },
+    { reached: 1, time: "300 ms", still_sending: false },
+    { reached: 0.97, time: "250 ms", still_sending: false },
+    { reached: 0.5, time: "", still_sending: true },
+    { reached: 0.5, time: "" },
+  ].map((row) => ({ ...row, reached: { median: row.reached }, rounds: row.rounds ? { median: row.rounds } : null }));
+  const wordsOf = ({ time, rounds }) => ({ reached: "x %", complete: "6 of 10", time, rounds: rounds ? "3" : "", interval: rounds ? "1 s" : "", cost: "30 messages" });
   for (const task of TASK_NAMES) {
     for (const [calm, split] of rows.flatMap((one) => rows.map((other) => [one, other]))) {
-      const cases = [calm, split].map((row) => ({ nodes: 16, rows: [row] }));
-      const sentence = readingOf(task, { cases, time_limit_ms: 10_000 }, (_, value) => `${value}`);
-      assert.doesNotMatch(sentence, /undefined|null| [ ,.;]/);
-      assert.equal(sentence.includes("all 16 nodes"), calm.reached.median === 1, sentence);
+      const text = readingOf(task, { cases: [calm, split].map((row) => ({ nodes: 16, rows: [row] })) }, wordsOf);
+      const incomplete = [calm, split].find((it) => it.reached.median < 1);
+      assert.doesNotMatch(text, /undefined|null| [ ,.;]/);
+      assert.equal(text.includes("all 16 nodes"), incomplete !== calm, text);
+      assert.equal(text.includes("6 of 10 values"), incomplete === calm, text);
+      assert.equal(text.includes("before the run ends"), Boolean(incomplete) && incomplete.still_sending !== false, text);
+      assert.ok(!text.includes("never") || calm.still_sending === false, text);
     }
   }
 });

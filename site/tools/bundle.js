@@ -17,7 +17,7 @@ export function setTheme(name) { theme = name; showTheme(); }`;
 const compareModule = () => `import { bytes, color, compacted, el, faint, grouped, inFrame, ms, num, onTheme } from "play:report.js";
 const spanS = 0;
 ${["uplot/uPlot.iife.min.js", "report/chart.js", "report/gestures.js", "compare/figures.js", "compare/coverage.js"].map((it) => readText(ASSETS, it)).join("\n")}
-export { cell, COLUMNS, coveragePanel, swatch };`;
+export { cell, COLUMNS, coveragePanel, intervalOf, swatch };`;
 
 /** @param {string} entry A file in `src`. @param {Record<string, string | Uint8Array>} built The modules `built:NAME`. */
 export async function bundle(entry, built = {}) {

@@ -14,7 +14,7 @@ enum Command {
     Check(check::CheckArgs),
     Compare(compare::CompareArgs),
     Play(play::PlayArgs),
-    /// Print a saved run as the page reads it; the site's build does that for its opening animation
+    /// Print a saved run as the page reads it; the site's build does that for its story
     Recording {
         file: PathBuf,
     },

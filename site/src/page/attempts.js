@@ -59,6 +59,14 @@ export class Attempts {
   }
 
   /**
+   * Whether a measurement would add anything. The figures of 0.8.0 are shown, but they don't count empty replies apart.
+   * @param {Shelf} shelf @param {TaskName} task @param {string} code
+   */
+  lacksFigures(shelf, task, code) {
+    return !this.isMeasured(shelf, task, code) || this.of(shelf, task)[0].comparison.cases?.[0]?.rows?.[0]?.still_sending === undefined;
+  }
+
+  /**
    * An edit that changes no figure, such as a new comment, doesn't displace the previous attempt.
    * @param {Shelf} shelf @param {TaskName} task @param {string} code @param {Comparison} comparison
    */

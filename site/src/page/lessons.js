@@ -1,57 +1,44 @@
 // What the figures of each task mean. Any program that passes gets these sentences, so each claim must follow from its own figures.
 
 /** @import { Comparison, Row, TaskName } from "../protocol.js" */
-/** @typedef {"reached" | "time_ms" | "rounds" | "round_ms" | "messages_per_value"} Key */
 /**
  * The figures of a run in words. A figure that the run lacks, such as a time to all that is "never", is empty.
- * @typedef {Record<Key, string> & { isWhole: boolean }} Run
- * @typedef {{ calm: Run, split: Run, nodes: number, limit: string }} Figures `calm` had no faults, and `split` a partition.
+ * @typedef {Record<"reached" | "complete" | "time" | "rounds" | "interval" | "cost", string>} Words
+ * @typedef {Words & { isWhole: boolean, isSilent: boolean, outrunsRounds: boolean }} Run
+ * @typedef {{ calm: Run, nodes: number }} Figures `calm` is the run without faults.
  */
 
-/** @param {Figures} figures */
-const tooSlow = ({ calm, nodes, limit }) =>
-  `Even without a fault, the values reach only ${calm.reached} of the ${nodes} nodes within the run’s ${limit}, for ${calm.messages_per_value} messages each.`;
+/** How far the values got. Unless the nodes have fallen silent, a longer run might get further. @param {Run} run */
+const reach = ({ reached, isSilent }) => `${reached} of the nodes${isSilent ? "" : " before the run ends"}`;
 
-/** @type {Record<TaskName, { read(figures: Figures): string, question: string }>} */
+/** @param {Run} split */
+const afterPartition = (split) =>
+  split.isWhole ? `With a partition, a value needs ${split.time}.` : `With a partition, a value reaches only ${reach(split)}.`;
+
+/**
+ * `read` describes a program whose values all reach every node without faults. The lessons in docs/learn answer the questions.
+ * @type {Record<TaskName, { read(figures: Figures): string, question: string }>}
+ */
 const LESSONS = {
   fanout: {
-    read({ calm, split, nodes, limit }) {
-      const cost = `for ${calm.messages_per_value} messages each`;
-      // The time to all is that of the median value, so it exists although some values miss nodes.
-      if (!calm.isWhole && calm.time_ms) return `Most values reach all ${nodes} nodes, but on average only ${calm.reached} of them, ${cost}; a node that no peer happens to choose never hears of a value.`;
-      if (!calm.isWhole) return `Even without a fault, the values reach only ${calm.reached} of the ${nodes} nodes within ${limit}, ${cost}; a node that no peer happens to choose never hears of a value.`;
-      const partition = split.isWhole ? "and they also do after a partition" : `but only ${split.reached} after a partition, in which pushes are lost`;
-      return `In this run, the values reach all ${nodes} nodes, ${cost}, ${partition}.`;
-    },
+    read: ({ calm, nodes }) => `In this run, the values reach all ${nodes} nodes, for ${calm.cost} each.`,
     question: "Change K, and check again. How does the reach grow with K, what does that cost, and why is 100 % here no guarantee?",
   },
   rounds: {
-    read(figures) {
-      const { calm, split, nodes } = figures;
-      if (!calm.time_ms) return tooSlow(figures);
-      const time = calm.rounds ? `${calm.rounds} rounds of ${calm.round_ms}, or ${calm.time_ms},` : calm.time_ms;
-      const partition = split.isWhole ? "the rounds also repair a partition" : `after a partition, values reach ${split.reached} of the nodes within the run`;
-      return `A value needs ${time} to reach all ${nodes} nodes, for ${calm.messages_per_value} messages, and ${partition}.`;
+    read({ calm, nodes }) {
+      if (calm.outrunsRounds) return `A value reaches all ${nodes} nodes in ${calm.time}, for ${calm.cost}. That is less than one round, as when nodes also push at once.`;
+      const time = calm.rounds ? `${calm.rounds} rounds of ${calm.interval}, or ${calm.time},` : calm.time;
+      return `A value needs ${time} to reach all ${nodes} nodes, for ${calm.cost}.`;
     },
     question: "Halve the interval, and check again. What happens to the time, to the number of rounds, and to the messages?",
   },
   failure: {
-    read(figures) {
-      const { calm, split, nodes } = figures;
-      if (!calm.time_ms) return tooSlow(figures);
-      const partition = split.isWhole ? "and it also does after a partition" : `but only ${split.reached} of them after a partition, which loses the direct messages, too`;
-      return `Along the tree, a value reaches all ${nodes} nodes in ${calm.time_ms}, for ${calm.messages_per_value} messages, ${partition}.`;
-    },
+    read: ({ calm, nodes }) => `Along the tree, a value reaches all ${nodes} nodes in ${calm.time}, for ${calm.cost}.`,
     question: "Compare this row with your rounds, or with the example’s. How much time does the tree save, and what do rounds do after a partition that a bypass doesn’t?",
   },
   hybrid: {
-    read(figures) {
-      const { calm, split, nodes } = figures;
-      if (!calm.time_ms) return tooSlow(figures);
-      const partition = split.isWhole && split.time_ms ? `and in ${split.time_ms} despite a partition` : `and ${split.reached} of them within the run after a partition`;
-      return `A value reaches all ${nodes} nodes in ${calm.time_ms}, ${partition}; the tree and the gossip together cost ${calm.messages_per_value} messages per value.`;
-    },
-    question: "Double the interval, and check again. Which figures does the tree keep, which depend on the gossip, and what does the hybrid pay for having both?",
+    read: ({ calm, nodes }) => `A value reaches all ${nodes} nodes in ${calm.time}, and the tree and the gossip together cost ${calm.cost}.`,
+    question: "Give your hybrid the same interval as your rounds, and check again. Which figures come from the tree, which from the gossip, and what does the hybrid pay for having both?",
   },
 };
 
@@ -59,19 +46,17 @@ const LESSONS = {
 export const questionOf = (task) => LESSONS[task].question;
 
 /**
- * One sentence about a program's figures.
- * @param {TaskName} task @param {Comparison} comparison @param {(key: Key, value: number) => string} format
+ * A few sentences about a program's figures.
+ * @param {TaskName} task @param {Comparison} comparison @param {(row: Row, comparison: Comparison) => Words} wordsOf
  */
-export function readingOf(task, { cases, time_limit_ms }, format) {
-  /** @param {Row} row @returns {Run} */
-  const words = (row) => {
-    const say = (/** @type {Key} */ key) => {
-      const value = row[key]?.median;
-      return typeof value === "number" ? format(key, value).replace(" ", "\u00a0") : "";
-    };
-    const [reached, time_ms, rounds, round_ms] = [say("reached"), say("time_ms"), say("rounds"), say("round_ms")];
-    return { reached, time_ms, rounds, round_ms, messages_per_value: say("messages_per_value"), isWhole: row.reached?.median === 1 };
-  };
-  const [calm, split] = cases.map(({ rows }) => words(rows[0]));
-  return LESSONS[task].read({ calm, split, nodes: cases[0].nodes, limit: `${time_limit_ms / 1000}\u00a0s` });
+export function readingOf(task, comparison, wordsOf) {
+  const [calm, split] = comparison.cases.map(({ rows: [row] }) => ({
+    ...wordsOf(row, comparison),
+    isWhole: row.reached?.median === 1,
+    isSilent: row.still_sending === false,
+    outrunsRounds: (row.rounds?.median ?? Infinity) < 1,
+  }));
+  if (calm.isWhole) return `${LESSONS[task].read({ calm, nodes: comparison.cases[0].nodes })} ${afterPartition(split)}`;
+  const why = task === "fanout" && calm.isSilent ? " A node that no peer happens to choose never hears of the value." : "";
+  return `Without faults, ${calm.complete} values reached every node. The average value reaches ${reach(calm)}, for ${calm.cost}.${why}`;
 }

@@ -6,7 +6,7 @@
 import { cut, messageOf } from "../text.js";
 import { Attempts } from "./attempts.js";
 import { byId } from "./dom.js";
-import { Figures, format } from "./figures.js";
+import { Figures, wordsOf } from "./figures.js";
 import { questionOf, readingOf } from "./lessons.js";
 import { runOn } from "./runner.js";
 import { TASK_NAMES } from "./submission.js";
@@ -126,7 +126,7 @@ export class Measurements {
     const examples = TASK_NAMES.map((task) => ({ name: `the example for ${TASKS[task].title}`, task, code: TASKS[task].solution, attempts, shelf: "example" }));
     const isOpen = (/** @type {Subject} */ { task }) => task === this.#desk.task;
     return [...own.filter(isOpen), ...own.filter((it) => !isOpen(it)), ...(attempts.showsExamples ? examples : [])]
-      .filter((it) => !it.attempts.isMeasured(it.shelf, it.task, it.code) && !this.#hopeless.some((other) => isSame(it, other)));
+      .filter((it) => it.attempts.lacksFigures(it.shelf, it.task, it.code) && !this.#hopeless.some((other) => isSame(it, other)));
   }
 
   async #measureMissing() {
@@ -153,7 +153,7 @@ export class Measurements {
     this.#passes = this.#passes.filter((it) => !isSame(it, subject));
     const unfinished = ending.kind === "measured" ? ending.comparison.cases.find(({ rows }) => rows[0].runs === 0) : undefined;
     if (ending.kind === "measured" && !unfinished) attempts.add(shelf, task, code, ending.comparison);
-    if (attempts.isMeasured(shelf, task, code)) return;
+    if (!attempts.lacksFigures(shelf, task, code)) return;
     this.#hopeless.push(subject);
     const reason = "reason" in ending ? ending.reason : (unfinished?.rows[0].problems[0] ?? "a run has ended early");
     this.#trouble = `The page couldn’t measure ${name}, which changes no verdict. The reason: ${cut(reason).replace(/\.$/, "")}.`;
@@ -194,7 +194,7 @@ export class Measurements {
     byId("try").hidden = !main;
     byId("question").textContent = questionOf(task);
     try {
-      byId("reading").textContent = main ? readingOf(task, main.comparison, format) : "";
+      byId("reading").textContent = main ? readingOf(task, main.comparison, wordsOf) : "";
       this.#figures.show(byId("figures").hidden ? [] : entries);
     } catch (error) {
       // Damaged figures in the storage must not keep the user from the draft.

@@ -38,7 +38,7 @@ export function laptop() {
   test("on a laptop, the figures, the question, and the next task are in sight", async () => {
     await expectVerdict("fanout", example("fanout", ["K = 2", "K = 3"]), "pass", /Passed/i);
     await user.figures();
-    await expectInSight("#verdict", "#reading", "#try", "#table", "#charts", "#next");
+    await expectInSight("#verdict", "#reading", "#try", "#table", "#chance", "#charts", "#next");
     await expectAccessible();
   });
 

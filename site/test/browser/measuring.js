@@ -38,8 +38,9 @@ async function expectNativeFigures(task, code) {
   assert.deepEqual([comparison.cases, comparison.ages_ms], [cases, ages_ms]);
   const [calm, split] = cases.map(({ rows }) => rows[0]);
   const percent = ({ reached }) => `${Math.round(100 * reached.median)} %`;
-  assert.deepEqual([cells[0], cells[3], cells[4]], [percent(calm), calm.messages_per_value.median.toFixed(1), percent(split)]);
-  assert.ok((await user.text("#reading")).includes(cells[3]));
+  const [messages, replies] = [calm.other_messages_per_value, calm.empty_replies_per_value].map((it) => Math.round(it.median));
+  assert.deepEqual([cells[0], cells[1], cells[4], cells[5]], [percent(calm), `${10 * calm.complete.median} of 10`, `${messages} + ${replies}`, percent(split)]);
+  assert.ok((await user.text("#reading")).includes(`${messages} messages`));
   return cells;
 }
 
@@ -83,7 +84,7 @@ export function measuring() {
     await page.click("#measure");
     const { fanout, previous } = await user.figures();
     assert.deepEqual(previous, first);
-    assert.ok(parseFloat(fanout[0]) > parseFloat(first[0]) && parseFloat(fanout[3]) > parseFloat(first[3]), `${fanout} against ${first}`);
+    assert.ok(parseFloat(fanout[0]) > parseFloat(first[0]) && parseFloat(fanout[4]) > parseFloat(first[4]), `${fanout} against ${first}`);
   });
 
   test("a measurement gives way to the next click, and is made up for although the draft has changed", async () => {
@@ -116,8 +117,14 @@ export function measuring() {
 
   test("a node that looks for timeouts only at check_acks does as well as one with a timer", async () => {
     const cells = await expectNativeFigures("failure", WITHOUT_TIMER);
-    assert.deepEqual([cells[0], cells[4]], ["100 %", "50 %"]);
+    assert.deepEqual(cells, ["100 %", "10 of 10", "300 ms", "–", "15 + 15", "50 %", "0 of 10", "never"]);
     assert.ok("fanout" in await user.figures());
+  });
+
+  test("slow rounds name their interval, and aren't called never", async () => {
+    const { rounds } = await measure("rounds", example("rounds", ["time.sleep(INTERVAL)", "time.sleep(3)"]));
+    assert.deepEqual([rounds[2], rounds[7]], ["beyond the run", "beyond the run"]);
+    assert.equal(await user.text("tr[data-id=rounds] th"), "Rounds (yours) every 3 s");
   });
 
   slowTest("the figures for rounds and for the hybrid are those of the native command", async () => {
@@ -128,7 +135,7 @@ export function measuring() {
     const code = await user.text(".cm-content");
     await page.click("#examples");
     const figures = await user.figures();
-    assert.deepEqual(["fanout", "rounds", "failure", "hybrid"].map((task) => figures[`example-${task}`][4] === "100 %"), [false, true, false, true]);
+    assert.deepEqual(["fanout", "rounds", "failure", "hybrid"].map((task) => figures[`example-${task}`][5] === "100 %"), [false, true, false, true]);
     assert.equal(await user.text(".cm-content"), code);
     await page.click("#examples");
   });

@@ -1,7 +1,7 @@
 // The page of `gossiper compare`: coverage over time with a panel per setting, and one table.
 
 /* global COLUMNS, LOOKS, NAME_FONT_PX, build, cell, commandBox, count, coveragePanel, el, hidden, listed, lookOf, ms, num */
-/* global onTheme, run, scrolling, section, share, sharedLegend, showGrowth, swatch */
+/* global intervalOf, onTheme, roughMs, run, scrolling, section, share, sharedLegend, showGrowth, swatch */
 
 const rows = run.cases.flatMap((one) => one.rows);
 const programs = [...new Set(rows.map((row) => row.program))];
@@ -22,13 +22,14 @@ const unbroken = (figure) => figure.replace(" ", "\u00a0");
 /** Whether runs of a row have ended early, or were interrupted. */
 const hasFewerRuns = (row) => row.runs < run.seeds;
 const runsOf = (row) => `${row.runs} of ${count(run.seeds, "run")}`;
+const remarksOn = (row) => [row.round_ms && `a round every ${intervalOf(row)}`, hasFewerRuns(row) && runsOf(row)].filter(Boolean).join(", ");
 
 /** What a panel shows, in a sentence or two. */
 function conclusion(one) {
   const measured = one.rows.filter((row) => row.reached);
   const whole = measured.filter((row) => row.reached.median === 1).sort((a, b) => a.slowest_ms.median - b.slowest_ms.median);
   const partial = measured.filter((row) => row.reached.median < 1);
-  const times = whole.map((row) => `${unbroken(ms(Math.round(row.slowest_ms.median)))} with ${row.program}`);
+  const times = whole.map((row) => `${unbroken(roughMs(row.slowest_ms.median))} with ${row.program}`);
   const ends = partial.map((row) => `${row.program} ends at ${unbroken(share(row.reached.median))}`);
   const fewer = one.rows.filter(hasFewerRuns).map((row) => `${row.program} finished ${runsOf(row)}.`);
   return [times.length && `The slowest value reaches all nodes in ${listed(times)}.`, ends.length && `${listed(ends)}.`, ...fewer].filter(Boolean).join(" ");
@@ -98,16 +99,16 @@ function showCoverage() {
 
 function showFigures() {
   const holder = section("figures", "What it takes", "Each figure is the median of the seeds. Below it are the lowest and the highest. “Time to all” is that of the median value.");
-  const head = el("thead", {}, el("tr", {}, ["Program", ...COLUMNS.map(([title]) => title)].map((title) => el("th", { scope: "col" }, title))));
+  const head = el("thead", {}, el("tr", {}, ["Program", ...Object.values(COLUMNS).map(({ title }) => title)].map((title) => el("th", { scope: "col" }, title))));
   const body = (one) => el(
     "tbody",
     {},
-    el("tr", {}, el("th", { scope: "rowgroup", colspan: COLUMNS.length + 1 }, el("span", {}, one.title))),
+    el("tr", {}, el("th", { scope: "rowgroup", colspan: Object.keys(COLUMNS).length + 1 }, el("span", {}, one.title))),
     one.rows.map((row) => el(
       "tr",
       {},
-      el("th", { scope: "row", title: row.program }, el("span", { class: "named" }, swatch(lookOf(row.program)), row.program), hasFewerRuns(row) ? el("small", {}, runsOf(row)) : null),
-      COLUMNS.map(([, key, format]) => cell(row[key], key, format)),
+      el("th", { scope: "row", title: row.program }, el("span", { class: "named" }, swatch(lookOf(row.program)), row.program), el("small", {}, remarksOn(row))),
+      Object.keys(COLUMNS).map((key) => cell(row, key, run)),
     )),
   );
   const figures = el("table", {});
@@ -122,7 +123,7 @@ function showFigures() {
 }
 
 function showFooter() {
-  const definitions = COLUMNS.map(([title, , , text]) => [el("dt", {}, title), el("dd", {}, text)]);
+  const definitions = Object.values(COLUMNS).map(({ title, meaning }) => [el("dt", {}, title), el("dd", {}, meaning)]);
   document.getElementById("page").append(el("footer", { class: "end", id: "about" }, el("h2", {}, "The figures explained"), el("dl", {}, definitions)));
 }
 

@@ -33,7 +33,7 @@ use self::values::Values;
 pub use self::values::listed;
 pub(crate) use self::values::{Value, mentions, numbers};
 pub use self::words::notation;
-pub(crate) use self::words::{Outline, Shape};
+pub(crate) use self::words::{Outline, Shape, acknowledges};
 use crate::check::Task;
 
 /// A program that invents ever new formats can't make a dialect remember more than this many.

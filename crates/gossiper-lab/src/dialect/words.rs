@@ -67,10 +67,21 @@ pub(super) fn kind(fields: &Json) -> &str {
 
 /// Whether a body has an `in_reply_to`, or a type such as `share_ok`, `ACK`, or `broadcastAck`.
 pub(super) fn is_reply(fields: &Json) -> bool {
+    !fields["in_reply_to"].is_null() || is_reply_type(kind(fields))
+}
+
+fn is_reply_type(kind: &str) -> bool {
     let is_reply_word = |word: &str| word == "ok" || word.starts_with("ack");
-    !fields["in_reply_to"].is_null()
-        || kind(fields).ends_with("Ack")
-        || kind(fields).to_ascii_lowercase().split(['_', '-']).any(is_reply_word)
+    kind.ends_with("Ack") || kind.to_ascii_lowercase().split(['_', '-']).any(is_reply_word)
+}
+
+/// Whether a message without `in_reply_to` is still an acknowledgement. `kind` is the body's type.
+pub(crate) fn acknowledges(kind: &str, body: &[u8]) -> bool {
+    if kind != FRAME {
+        return is_reply_type(kind);
+    }
+    let frame = str::from_utf8(body).ok().and_then(Outline::of);
+    frame.is_some_and(|it| it.fields.get("acked").is_some() && it.fields.get("number").is_none())
 }
 
 /// Whether a body has neither a list nor an object.

@@ -45,7 +45,7 @@ pub(crate) struct CompareArgs {
     #[arg(value_name = "PROGRAM", required = true)]
     pub(super) programs: Vec<String>,
 
-    /// The number of nodes
+    /// The number of nodes, from 2 to 500
     #[arg(long, value_name = "N", default_value = "10", value_delimiter = ',', value_parser = whole::<2, NODES_MAX>, help_heading = VARY)]
     nodes: Vec<u64>,
 
@@ -64,11 +64,13 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "VALUE", value_delimiter = ',', help_heading = VARY)]
     pub(super) arg: Vec<String>,
 
-    /// The number of values, which the nodes get in turn within about a second
+    /// The number of values, up to 1000, which the nodes get in turn within about a second
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = whole::<1, VALUES_MAX>, help_heading = SHARED)]
     values: u64,
 
     /// The length of a run [default: 7 s longer than the longest partition, and at least 10 s]
+    ///
+    /// A run must last at least 2 s, and longer than every partition.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, help_heading = SHARED)]
     time_limit: Option<Duration>,
 
@@ -97,6 +99,8 @@ pub(crate) struct CompareArgs {
     pub(super) seeds: u64,
 
     /// The first seed. A seed fixes the load and the faults, and with --virtual a program's random choices
+    ///
+    /// Each further run of a row uses the next integer.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = whole::<0, { u64::MAX }>, help_heading = SHARED)]
     pub(super) seed: u64,
 
@@ -106,6 +110,8 @@ pub(crate) struct CompareArgs {
     pub(super) jobs: Option<u64>,
 
     /// The file for the page with the chart
+    ///
+    /// The page works offline. An existing file is overwritten.
     #[arg(long, value_name = "FILE", default_value = "store/compare.html", help_heading = RESULTS)]
     pub(super) report: PathBuf,
 

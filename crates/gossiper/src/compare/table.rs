@@ -5,8 +5,16 @@ use std::fmt::Write as _;
 use anstyle::{AnsiColor, Style};
 use gossiper_lab::compare::{Comparison, Row, Spread};
 
-const HEADS: [&str; 7] =
-    ["", "nodes reached", "time to all", "rounds", "hops", "messages/value", "kB/value"];
+const HEADS: [&str; 8] = [
+    "",
+    "nodes reached",
+    "complete",
+    "time to all",
+    "rounds",
+    "hops",
+    "messages/value",
+    "kB/value",
+];
 /// Lateness in ms from which on the machine distorts the figures, unless the latency is long.
 const LATE_MS: f64 = 10.0;
 
@@ -28,11 +36,11 @@ pub(super) fn text(comparison: &Comparison) -> String {
     }
     let mut widths = HEADS.map(str::len);
     for row in rows() {
-        for (width, cell) in widths.iter_mut().zip(cells(row, comparison.seeds)) {
+        for (width, cell) in widths.iter_mut().zip(cells(row, comparison)) {
             *width = cell.chars().count().max(*width);
         }
     }
-    let line = |cells: [String; 7]| {
+    let line = |cells: [String; 8]| {
         let padded = cells.iter().zip(widths).map(|(cell, width)| format!("  {cell:<width$}"));
         padded.collect::<String>().trim_end().to_owned()
     };
@@ -43,7 +51,7 @@ pub(super) fn text(comparison: &Comparison) -> String {
         for row in &case.rows {
             let is_whole = row.reached.is_some_and(|reached| reached.median == 1.0);
             let style = if is_whole { Style::new() } else { red };
-            let _ = writeln!(text, "{style}{}{style:#}", line(cells(row, comparison.seeds)));
+            let _ = writeln!(text, "{style}{}{style:#}", line(cells(row, comparison)));
         }
     }
     text + "\n" + &notes(comparison).join("\n")
@@ -58,13 +66,25 @@ fn notes(comparison: &Comparison) -> Vec<String> {
         );
     }
     if rows().any(|row| row.time_ms.is_some()) {
-        notes.push("Time to all is that of the median value; other values may be slower.".into());
+        notes.push(
+            "Complete values have reached every node. Time to all is that of the median value."
+                .into(),
+        );
     }
-    if rows().any(|row| row.time_ms.is_some_and(|time| time.max.is_infinite())) {
+    let unfinished = || rows().filter(|row| row.time_ms.is_some_and(|it| it.max.is_infinite()));
+    if unfinished().any(|row| !row.still_sending) {
+        notes.push(
+            "Never: the nodes fell silent, and at least half of the values are incomplete.".into(),
+        );
+    }
+    if unfinished().any(|row| row.still_sending) {
         let s = comparison.time_limit_ms as f64 / 1000.0;
         notes.push(format!(
-            "Never: at least half of the values didn't reach all nodes within the run's {s} s."
+            "Beyond the run: after {s} s, the nodes hadn't fallen silent. Raise --time-limit."
         ));
+    }
+    if rows().any(|row| empty_replies(row).is_some()) {
+        notes.push("The messages after a + are replies that brought no new value.".into());
     }
     let failed: usize = rows().map(|row| row.failed_runs).sum();
     if failed > 0 {
@@ -89,7 +109,15 @@ fn notes(comparison: &Comparison) -> Vec<String> {
     notes
 }
 
-fn cells(row: &Row, seeds: usize) -> [String; 7] {
+/// The empty replies per value, if the program sends any.
+fn empty_replies(row: &Row) -> Option<f64> {
+    row.empty_replies_per_value.map(|it| it.median).filter(|&count| count > 0.0)
+}
+
+fn cells(row: &Row, &Comparison { seeds, values, .. }: &Comparison) -> [String; 8] {
+    let endless = if row.still_sending { "beyond the run" } else { "never" };
+    let cell = |spread, unit: &str, show: &dyn Fn(f64) -> String| cell(spread, unit, endless, show);
+    let count = |count: f64| format!("{count:.*}", usize::from(count < 9.95));
     // Only everything is 100 %.
     let percent =
         |share: f64| format!("{:.0}", if share < 1.0 { (share * 100.0).min(99.0) } else { 100.0 });
@@ -102,20 +130,34 @@ fn cells(row: &Row, seeds: usize) -> [String; 7] {
             runs if 0 < runs && runs < seeds => format!("{} ({runs} of {seeds} runs)", row.program),
             _ => row.program.clone(),
         },
-        cell(row.reached, " %", percent),
-        cell(row.time_ms, " s", seconds),
-        cell(row.rounds, "", tenths),
-        cell(median(row.hops), "", |hops| format!("{hops:.0}")),
-        cell(row.messages_per_value, "", |count| format!("{count:.*}", usize::from(count < 9.95))),
-        cell(median(row.bytes_per_value), "", |bytes| tenths(bytes / 1000.0)),
+        cell(row.reached, " %", &percent),
+        cell(median(row.complete), "", &|it| format!("{:.0} of {values}", it * f64::from(values))),
+        cell(row.time_ms, " s", &seconds),
+        rounds(row),
+        cell(median(row.hops), "", &|hops| format!("{hops:.0}")),
+        match empty_replies(row).map(count) {
+            Some(empty) => format!("{} + {empty}", cell(row.other_messages_per_value, "", &count)),
+            None => cell(row.messages_per_value, "", &count),
+        },
+        cell(median(row.bytes_per_value), "", &|bytes| tenths(bytes / 1000.0)),
     ]
 }
 
-/// "2.1 s (1.9–3.0)", or only the median if all seeds agree.
-fn cell(spread: Option<Spread>, unit: &str, show: impl Fn(f64) -> String) -> String {
+/// The rounds with their interval, such as "4.2 × 0.5 s".
+fn rounds(row: &Row) -> String {
+    let Some((rounds, interval)) = row.rounds.zip(row.round_ms) else { return "–".to_owned() };
+    let seconds = (interval.median / 10.0).round() / 100.0;
+    match rounds.median.is_finite() {
+        true => format!("{:.1} × {seconds} s", rounds.median),
+        false => format!("every {seconds} s"),
+    }
+}
+
+/// "2.1 s (1.9–3.0)", or only the median if all seeds agree. `endless` stands for infinity.
+fn cell(spread: Option<Spread>, unit: &str, endless: &str, show: impl Fn(f64) -> String) -> String {
     let Some(spread) = spread else { return "–".to_owned() };
     let [min, median, max] = [spread.min, spread.median, spread.max]
-        .map(|figure| if figure.is_finite() { show(figure) } else { "never".to_owned() });
+        .map(|figure| if figure.is_finite() { show(figure) } else { endless.to_owned() });
     let unit = if spread.median.is_finite() { unit } else { "" };
     match min == max {
         true => format!("{median}{unit}"),
@@ -133,18 +175,22 @@ mod tests {
 
     #[test]
     fn a_cell_shows_the_spread_only_if_there_is_one() {
-        let shown =
-            |min, median, max| cell(Some(Spread { min, median, max }), " s", |s| format!("{s:.1}"));
+        let shown = |min, median, max| {
+            cell(Some(Spread { min, median, max }), " s", "never", |s| format!("{s:.1}"))
+        };
         assert_eq!(shown(1.0, 2.0, 3.0), "2.0 s (1.0–3.0)");
         assert_eq!(shown(1.99, 2.0, 2.01), "2.0 s");
         assert_eq!(shown(1.0, f64::INFINITY, f64::INFINITY), "never (1.0–never)");
     }
 
-    #[test]
-    fn a_row_says_if_it_rests_on_fewer_runs() {
-        let spread = Some(Spread { min: 1.0, median: 1.0, max: 1.0 });
+    fn always(figure: f64) -> Option<Spread> {
+        Some(Spread { min: figure, median: figure, max: figure })
+    }
+
+    /// The text of a comparison with one row, which `fill` gives its figures.
+    fn text_of(fill: impl FnOnce(&mut Row)) -> String {
         let design = Design {
-            values: 1,
+            values: 10,
             time_limit: Duration::from_secs(2),
             latency_ms: 0,
             topology: None,
@@ -153,9 +199,37 @@ mod tests {
         };
         let mut comparison = Comparison::new(&design, 3, String::new());
         comparison.add(Setting { nodes: 2, loss: 0.0, partition_ms: 0 }, "a.py", &[]);
-        let row = &mut comparison.cases[0].rows[0];
-        (row.runs, row.reached, row.time_ms) = (1, spread, spread);
-        let text = text(&comparison);
+        fill(&mut comparison.cases[0].rows[0]);
+        text(&comparison)
+    }
+
+    #[test]
+    fn slow_rounds_are_not_called_never() {
+        for still_sending in [false, true] {
+            let text = text_of(|row| {
+                (row.time_ms, row.rounds) = (always(f64::INFINITY), always(f64::INFINITY));
+                (row.round_ms, row.still_sending) = (always(3000.0), still_sending);
+            });
+            assert_eq!(text.contains("beyond the run  every 3 s"), still_sending, "{text}");
+            assert_eq!(text.to_lowercase().contains("never"), !still_sending, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_row_has_its_complete_values_its_interval_and_its_empty_replies() {
+        let text = text_of(|row| {
+            (row.complete, row.rounds, row.round_ms) = (always(0.6), always(4.2), always(501.0));
+            row.other_messages_per_value = always(27.6);
+            row.empty_replies_per_value = always(15.0);
+        });
+        for part in ["6 of 10", "4.2 × 0.5 s", "28 + 15", "are replies"] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+    }
+
+    #[test]
+    fn a_row_says_if_it_rests_on_fewer_runs() {
+        let text = text_of(|it| (it.runs, it.reached, it.time_ms) = (1, always(1.0), always(1.0)));
         assert!(text.contains("a.py (1 of 3 runs)  100 %"), "{text}");
         assert!(text.contains("that of the median value"), "{text}");
     }

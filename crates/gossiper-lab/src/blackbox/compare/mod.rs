@@ -146,6 +146,10 @@ pub struct Measurement {
     /// Messages between nodes, and their bytes.
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
+    /// The replies among these messages that brought no new value, if the messages show that.
+    pub(crate) empty_replies: Option<u64>,
+    /// Whether the nodes stopped sending long before the run ended.
+    pub(crate) is_silent: bool,
     /// The time between two rounds, if the program has rounds.
     pub(crate) round_ms: Option<f64>,
     /// The messages of a node in one round.

@@ -47,6 +47,7 @@ pub struct Coverage {
 
 /// The figures of one program in one setting. A figure is `None` if no run has it.
 #[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
 pub struct Row {
     /// The program's name.
     pub program: String,
@@ -74,6 +75,13 @@ pub struct Row {
     pub messages_per_value: Option<Spread>,
     /// Their bytes, divided by the number of values.
     pub bytes_per_value: Option<Spread>,
+    /// The part of `messages_per_value` that is replies which brought their receiver no new value.
+    /// A run has this figure only if its messages show their values.
+    pub empty_replies_per_value: Option<Spread>,
+    /// The rest of `messages_per_value`.
+    pub other_messages_per_value: Option<Spread>,
+    /// False if the nodes fell silent in every run. Only then does an infinite time mean "never".
+    pub still_sending: bool,
     /// The latest time at which a run's last value was broadcast.
     pub load_ms: f64,
     /// In the worst run, the host delivered 1 % of all messages at least this late.
@@ -116,6 +124,11 @@ impl Row {
             }),
             messages_per_value: spread(&|run| Some(run.per_value(run.messages))),
             bytes_per_value: spread(&|run| Some(run.per_value(run.bytes))),
+            empty_replies_per_value: spread(&|run| Some(run.per_value(run.empty_replies?))),
+            other_messages_per_value: spread(&|run| {
+                Some(run.per_value(run.messages - run.empty_replies?))
+            }),
+            still_sending: runs.iter().any(|run| !run.is_silent),
             load_ms: most(|run| run.load_ms),
             lateness_ms: most(|run| run.lateness_ms),
             problems: failure.or_else(|| mistakes.cloned()).unwrap_or_default(),

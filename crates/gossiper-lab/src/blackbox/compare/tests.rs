@@ -13,6 +13,9 @@ const NODES: usize = 6;
 const CALM: Setting = Setting { nodes: NODES, loss: 0.0, partition_ms: 0 };
 const SPLIT: Setting = Setting { partition_ms: 3000, ..CALM };
 
+/// Makes the reply to a peer's `push` or `sync` from that message's body and the node's values.
+type Answer = fn(&Value, &BTreeSet<u64>) -> Value;
+
 /// A node that pushes along the topology, or sends all its values to all peers in rounds. It never
 /// answers `topology` or `gossip_round`.
 #[derive(Clone, Default)]
@@ -21,6 +24,7 @@ struct Node {
     /// Whether it leaves a client's `broadcast` unanswered.
     is_rude: bool,
     interval: Option<Duration>,
+    answer: Option<Answer>,
     name: Value,
     peers: Vec<Value>,
     neighbors: Vec<Value>,
@@ -63,7 +67,17 @@ impl Program for Node {
             }
             "topology" => self.neighbors = list(&body["topology"][self.name.as_str().unwrap()]),
             "gossip_round" => self.round(out),
-            _ => self.values.extend(list(&body["messages"]).iter().filter_map(Value::as_u64)),
+            "sync" | "sync_ok" => {
+                self.values.extend(list(&body["messages"]).iter().filter_map(Value::as_u64));
+            }
+            "letters" => {
+                let letters = body["text"].as_str().unwrap().bytes();
+                self.values.extend(letters.map(|letter| u64::from(letter - b'a')));
+            }
+            _ => {}
+        }
+        if let Some(answer) = self.answer.filter(|_| matches!(kind, "push" | "sync")) {
+            self.send(src, answer(body, &self.values), out);
         }
         if matches!(kind, "init" | "read") || kind == "broadcast" && !self.is_rude {
             self.send(src, reply, out);
@@ -151,6 +165,57 @@ fn the_interval_is_found_and_trades_messages_for_time() {
     assert_eq!((fast.messages_per_value, slow.messages_per_value), (always(200.0), always(20.0)));
     assert!(fast.time_ms.unwrap().max <= 250.0 && slow.time_ms.unwrap().min > 250.0);
     assert_eq!(slow.rounds.unwrap().median, slow.time_ms.unwrap().median / 2000.0);
+}
+
+#[test]
+fn acknowledgements_of_any_form_are_counted_apart() {
+    let parts = |answer| {
+        let row = row(&design(), CALM, &Node { answer, ..tree() });
+        [row.messages_per_value, row.other_messages_per_value, row.empty_replies_per_value]
+    };
+    assert_eq!(parts(None), [5.0, 5.0, 0.0].map(always));
+    let acknowledged = [
+        parts(Some(|_, _| json!({"type": "thanks", "in_reply_to": 1}))),
+        parts(Some(|_, _| json!({"type": "push_ok", "in_reply_to": 2, "new_count": 1}))),
+        parts(Some(|push, _| json!({"type": "push_ack", "message": push["message"]}))),
+    ];
+    assert_eq!(acknowledged, [[10.0, 5.0, 5.0].map(always); 3]);
+}
+
+#[test]
+fn a_reply_is_empty_only_if_it_visibly_brings_no_new_value() {
+    let design = Design { values: 1, ..design() };
+    // Only n1 has a timer, so another node's value reaches n1 in a reply.
+    let replies = |answer, seed| {
+        let node = |place: usize, _| Node {
+            answer: Some(answer),
+            interval: (place == 0).then_some(Duration::from_secs(3)),
+            ..Node::default()
+        };
+        let run = design.run(&CALM, seed).unwrap();
+        let hosted = in_memory::play(run, node, &AtomicBool::new(false), &mut |_| {});
+        let measured = measure(hosted.run, Vec::new()).unwrap();
+        assert!(measured.values[0].ages_ms[0] > Some(1000.0), "n1 must not be the origin");
+        (measured.messages, measured.empty_replies)
+    };
+    let plain: Answer = |_, all| json!({"type": "sync_ok", "in_reply_to": 9, "messages": all});
+    let encoded: Answer = |_, all| {
+        let text: String = all.iter().map(|&value| char::from(b'a' + value as u8)).collect();
+        json!({"type": "letters", "in_reply_to": 9, "text": text})
+    };
+    assert_eq!([replies(plain, 2), replies(encoded, 2)], [(20, Some(9)), (20, None)]);
+}
+
+#[test]
+fn only_nodes_that_have_stopped_are_silent() {
+    assert!(!row(&design(), SPLIT, &tree()).still_sending);
+    for interval_ms in (1000..=8000).step_by(500) {
+        let hybrid = Node { pushes: true, ..gossip(interval_ms) };
+        assert!(row(&design(), SPLIT, &hybrid).still_sending, "{interval_ms}");
+    }
+    // These nodes haven't begun to send, and the tree's first messages are still under way.
+    assert!(row(&design(), CALM, &gossip(20_000)).still_sending);
+    assert!(!play(&Design { latency_ms: 9000, ..design() }, CALM, &tree(), 1).unwrap().is_silent);
 }
 
 #[test]

@@ -10,10 +10,11 @@ use std::time::Duration;
 use gossiper_core::Instant;
 
 use super::clients::Asked;
-use super::message::Kind;
+use super::message::{Kind, Message};
 use super::rhythm::Rhythm;
 use super::{About, Phase, Run, RunConfig};
 use crate::compare::{Design, Measurement, ValueSpread};
+use crate::dialect;
 use crate::history::Call;
 use crate::load::LoadError;
 use crate::seed::Stream;
@@ -31,6 +32,16 @@ pub(super) struct Experiment {
     /// How often the nodes have been driven.
     driven: u32,
     rhythm: Rhythm,
+    traffic: Traffic,
+}
+
+/// What the journal's totals don't say about the messages between nodes.
+#[derive(Clone, Copy, Debug, Default)]
+struct Traffic {
+    /// The replies that showed no value which their receiver lacked.
+    empty_replies: u64,
+    /// When the latest message was sent, counted from the start of the main phase.
+    last_sent: Option<Duration>,
 }
 
 impl Run {
@@ -47,6 +58,7 @@ impl Run {
             every: design.every,
             driven: 0,
             rhythm: Rhythm::default(),
+            traffic: Traffic::default(),
         });
         Ok(run)
     }
@@ -77,6 +89,31 @@ impl Run {
         }
     }
 
+    /// A node sends a message to a node.
+    pub(super) fn count_traffic(&mut self, from: usize, to: usize, message: &Message) {
+        let is_empty_reply = self.experiment.is_some() && self.is_empty_reply(from, to, message);
+        let now = self.since_start(self.now) - Instant::START;
+        if let Some(Experiment { traffic, .. }) = &mut self.experiment {
+            traffic.empty_replies += u64::from(is_empty_reply);
+            traffic.last_sent = Some(now);
+        }
+    }
+
+    /// An acknowledgement may repeat the value that it confirms, so only a new value counts.
+    fn is_empty_reply(&self, from: usize, to: usize, message: &Message) -> bool {
+        let body = &message.line[message.body.clone()];
+        let has = |node, value| self.flow.receipt(value, node).is_some();
+        (message.is_reply || dialect::acknowledges(self.kinds.name(message.kind), body))
+            && !self.values_in(message).into_iter().any(|it| has(from, it) && !has(to, it))
+    }
+
+    /// Whether the nodes have sent messages, but none was under way in the second half of the run.
+    /// Any periodic timer that fires within the run also fires in that half.
+    fn has_fallen_silent(&self, traffic: Traffic) -> bool {
+        let latency = Duration::from_millis(self.config.latency.mean_ms.into());
+        traffic.last_sent.is_some_and(|sent| sent + latency < self.config.time_limit / 2)
+    }
+
     /// Ends the run. The error says why the run ended before its time limit.
     pub(crate) fn measure(mut self, lateness_ms: Vec<f64>) -> Result<Measurement, String> {
         let last_request =
@@ -84,6 +121,10 @@ impl Run {
         let load = last_request.map_or(Duration::ZERO, |it| it.invoked.at - Instant::START);
         let idle = self.config.time_limit.saturating_sub(load);
         let nodes = self.config.nodes.len();
+        let traffic = self.experiment.as_ref().map(|it| it.traffic).unwrap_or_default();
+        let is_silent = self.has_fallen_silent(traffic);
+        let receivers = |value| (0..nodes).filter_map(|it| self.flow.receipt(value, it)).count();
+        let receivers: Vec<usize> = (0..self.history.broadcasts()).map(receivers).collect();
         let round = self.experiment.take().and_then(|it| it.rhythm.rounds(nodes, idle));
         let hops: Vec<_> = (0..self.history.broadcasts()).map(|it| self.flow.hops(it)).collect();
         let mut problems: Vec<String> = Vec::new();
@@ -108,10 +149,16 @@ impl Run {
                 .collect(),
             hops: hops[line.value as usize],
         });
+        // If a node has a value that no message has shown, any reply may have brought that value.
+        let is_legible = files.values().iter().all(|line| {
+            line.arrivals_ms.iter().flatten().count() <= receivers[line.value as usize]
+        });
         Ok(Measurement {
             values: values.collect(),
             messages: results.figures.net.servers.messages,
             bytes: results.figures.net.servers.bytes,
+            empty_replies: Some(traffic.empty_replies).filter(|&count| is_legible || count == 0),
+            is_silent,
             round_ms: round.map(|(interval, _)| interval.as_secs_f64() * 1000.0),
             fanout: round.map(|(_, messages)| messages),
             load_ms: load.as_secs_f64() * 1000.0,

@@ -191,7 +191,8 @@ impl Run {
     }
 
     pub(super) fn send(&mut self, from: Address, to: Address, message: Message) {
-        if let (Address::Node(node), Address::Node(_)) = (from, to) {
+        if let (Address::Node(node), Address::Node(dest)) = (from, to) {
+            self.count_traffic(node, dest, &message);
             self.under_way_bytes += message.line.len();
             if self.under_way_bytes > UNDER_WAY_BYTES_MAX {
                 self.note(node, What::Flooded);
