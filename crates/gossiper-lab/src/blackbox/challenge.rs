@@ -3,12 +3,16 @@
 //! Parameters and limits are those of fly.io/dist-sys/3a to 3e. The limits of 3d and 3e are on
 //! Maelstrom's figures: messages between nodes per operation, and stable latencies.
 
+mod partition;
+
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
 use serde::Serialize;
 
+#[doc(hidden)]
+pub use self::partition::Partition;
 use super::advice::Concern;
 use crate::figures::Figures;
 use crate::run::{Measured, QUIET};
@@ -42,7 +46,7 @@ pub struct Parameters {
     pub latency_ms: u32,
     /// Whether there are partitions.
     pub has_partitions: bool,
-    /// Length of the quiet phase, if it is fixed.
+    /// Length of the quiet phase, if it is stated. The default is [`QUIET`].
     pub quiet: Option<Duration>,
 }
 

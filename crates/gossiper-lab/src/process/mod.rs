@@ -11,6 +11,7 @@
 mod cluster;
 mod event;
 mod lateness;
+mod watch;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +25,7 @@ pub use self::cluster::Cluster;
 pub use self::cluster::Held;
 pub use self::event::{ClusterConfig, Event};
 use self::lateness::Lateness;
+use self::watch::Watch;
 use crate::fault::Kind;
 use crate::run::{Order, Phase, Run};
 #[doc(inline)]
@@ -135,8 +137,11 @@ struct Driver<'a> {
 impl Driver<'_> {
     fn play(&mut self, is_interrupted: &AtomicBool) -> Result<(), Error> {
         let (mut orders, mut next_tick) = (Vec::new(), Instant::START + TICK);
+        let (mut watch, mut due) = (Watch::new(self.run.config().nodes.len()), Instant::START);
         while self.run.phase() != Phase::Over {
             let now = self.host.now();
+            watch.on_round(due, now, &self.host, &mut self.run);
+            due = now;
             if is_interrupted.load(Ordering::Relaxed) {
                 self.run.interrupt(now);
             }
@@ -151,10 +156,12 @@ impl Driver<'_> {
                 (self.observer)(Report::Tick(&self.run, now));
             }
             let until = self.run.next_event().map_or(next_tick, |next| next.min(next_tick));
+            due = due.max(until);
             self.host
                 .wait_with(until, &mut |node, now, timer| self.run.forecast(node, now, timer))?;
             self.take_output();
         }
+        watch.on_round(due, self.host.now(), &self.host, &mut self.run);
         self.run.take_orders(&mut orders);
         orders.retain(|order| matches!(order, Order::Say(_)));
         Ok(self.carry_out(&mut orders)?)

@@ -36,8 +36,6 @@ struct Origin {
     node: u32,
     at: Instant,
     is_acknowledged: bool,
-    /// Whether an answer has shown that the node keeps it.
-    is_shown: bool,
 }
 
 /// When each node had each value. The host reports events in the order of time. Takes 9 bytes per
@@ -114,7 +112,7 @@ impl Propagation {
             self.origins.resize(place + 1, None);
         }
         if self.origins[place].is_none() {
-            let origin = Origin { node, at, is_acknowledged: false, is_shown: false };
+            let origin = Origin { node, at, is_acknowledged: false };
             self.origins[place] = Some(origin);
             self.arrive(place, node, at);
             self.delivered(node, &[value]);
@@ -147,8 +145,7 @@ impl Propagation {
         }
         for &value in values {
             let Ok(place) = usize::try_from(value) else { continue };
-            let Some(Some(origin)) = self.origins.get_mut(place) else { continue };
-            origin.is_shown |= origin.node == node;
+            let Some(Some(_)) = self.origins.get(place) else { continue };
             self.arrive(place, node, at);
         }
     }
@@ -220,12 +217,6 @@ impl Propagation {
         missing.is_none()
     }
 
-    /// Whether each node has shown the values that it acknowledged. Some nodes acknowledge a value
-    /// before clients can read it.
-    pub(crate) fn is_own_shown(&self) -> bool {
-        self.origins.iter().flatten().all(|origin| origin.is_shown || !origin.is_acknowledged)
-    }
-
     /// When each node was first seen to have the value since its last start, or `None`.
     pub fn arrivals(&self, value: u32) -> impl Iterator<Item = Option<Instant>> {
         self.arrivals.iter().map(move |seen| of(seen, value))
@@ -242,7 +233,7 @@ impl Propagation {
         let origins = self.origins.iter().zip(0..);
         origins
             .filter_map(|(origin, value)| {
-                let Origin { node, at, is_acknowledged, .. } = (*origin)?;
+                let Origin { node, at, is_acknowledged } = (*origin)?;
                 let ms = |moment: Instant| (moment - at).as_nanos() as f64 / 1e6;
                 let is_gone = self.arrivals(value).all(|seen| seen.is_none());
                 let has_missed_a_chance = |since| {

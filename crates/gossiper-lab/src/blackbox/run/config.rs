@@ -24,8 +24,8 @@ pub struct RunConfig {
     pub latency: Latency,
     /// The neighbors that `topology` gives each node.
     pub topology: Topology,
-    /// The time between the end of all faults and the final reads. Without it, this phase ends once
-    /// every node has every acknowledged value, and after [`QUIET`](super::QUIET) at the latest.
+    /// The time between the end of all faults and the final reads. The default is
+    /// [`QUIET`](super::QUIET).
     pub quiet: Option<Duration>,
     /// The faults. The plan must be for the same number of nodes.
     pub faults: FaultPlan,
@@ -46,6 +46,10 @@ impl RunConfig {
     pub fn node_names(count: Option<usize>) -> Vec<String> {
         let range = count.map_or(1..6, |count| 0..count);
         range.map(|number| format!("n{number}")).collect()
+    }
+
+    pub(super) fn recovery(&self) -> Duration {
+        self.quiet.unwrap_or(super::QUIET)
     }
 
     pub(super) fn load(&self) -> LoadConfig {

@@ -31,6 +31,8 @@ impl Run {
         let start = self.phases.main.unwrap_or(self.now);
         for envelope in self.wire.abandon() {
             self.journal.write(&envelope, None, start, &self.kinds);
+            let values = self.values_in(&envelope.payload);
+            self.machine.sends.on_under_way(&values, self.since_start(self.now));
         }
         let dropped = self.settle();
         let spreads = self.propagation.spreads();
@@ -52,6 +54,10 @@ impl Run {
         let is_flooded = self.is_flooded(&spreads);
         let evidence =
             Evidence { spreads: &spreads, hanging: &hanging, dropped: &dropped, gaps: &gaps };
+        // An undecided run keeps what was observed, and accuses no node.
+        let excuse = self.excuse(&judgement, &evidence);
+        let excused = excuse.map(|excuse| [vec![excuse], judgement.reasons.clone()].concat());
+        let is_excused = excused.is_some();
         let causes = self.causes(&evidence);
         let example = match causes.first() {
             Some(&(_, value)) => value,
@@ -80,6 +86,9 @@ impl Run {
         }
         self.tell_cut(&mut judgement);
         self.tell_traceback(&mut judgement.reasons);
+        if let Some(reasons) = excused {
+            (judgement.verdict, judgement.reasons) = (Verdict::Unknown, reasons);
+        }
         if let Some(error) = self.journal.finish() {
             judgement.reasons.push(format!("net.jsonl is not complete: {error}."));
         }
@@ -91,22 +100,14 @@ impl Run {
         let lateness_ms = Quantiles::of_sorted(&about.lateness_ms);
         let lag = lateness_ms.and_then(|late| Duration::try_from_secs_f64(late.p99 / 1000.0).ok());
         let lag = lag.unwrap_or_default();
-        let challenge = about.challenge.map(|(challenge, deviations)| {
-            let mut outcome = challenge.compare(&figures, deviations);
-            if !self.gives_advice() {
-                outcome.advice.clear();
-            } else if outcome.wants_advice(&figures)
-                && let Some(measured) = self.flow.measured(lag)
-            {
-                judgement.reasons.extend(challenge.advise(&mut outcome, &measured));
-            }
-            outcome
-        });
-        let results = Results {
+        let measured = self.flow.measured(lag);
+        let allowance = self.allowance(&figures, &judgement, measured.as_ref());
+        let measured = measured.filter(|_| self.gives_advice());
+        let mut results = Results {
             format: FORMAT,
             reasons: judgement.reasons.clone(),
             incomplete,
-            challenge,
+            challenge: None,
             figures,
             plan,
             phases_ms: self.phases_ms(),
@@ -119,12 +120,17 @@ impl Run {
                 lateness_ms,
                 probes: self.probes.asked(),
             },
-            is_crash: matches!(self.cut, Some(Cut::Crashed(_))),
+            is_crash: matches!(self.cut, Some(Cut::Crashed(_))) && !is_excused,
         };
         let values = self.value_lines(&judgement, &spreads);
         // These faults come from a valid plan.
         let faults = FaultPlan::new(self.config.nodes.len(), self.applied).unwrap_or_default();
-        (results, Files { history: self.history, faults, values, example })
+        let history = self.history;
+        let files = Files { history, faults, values, example, is_excused, allowance, measured };
+        if let Some((challenge, deviations)) = about.challenge {
+            files.judge(&mut results, challenge, deviations);
+        }
+        (results, files)
     }
 
     fn tell_cut(&self, judgement: &mut Judgement) {

@@ -30,6 +30,8 @@ mod gaps;
 mod id;
 mod journal;
 mod kills;
+mod limits;
+mod machine;
 mod message;
 mod missing;
 mod operations;
@@ -39,8 +41,10 @@ mod remarks;
 mod repeats;
 mod results;
 mod rhythm;
+mod sends;
 mod setup;
 mod silence;
+mod stalls;
 #[cfg(test)]
 mod tests;
 mod tracebacks;
@@ -61,6 +65,7 @@ use self::experiment::Experiment;
 use self::flow::Flow;
 pub(crate) use self::flow::{Measured, Path, Usage};
 use self::journal::Journal;
+use self::machine::Machine;
 use self::message::{Kinds, Message};
 pub use self::phases::Phase;
 use self::phases::Phases;
@@ -83,8 +88,7 @@ use crate::verdict::{Misconducts, What};
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time-out for `init`, as in Maelstrom.
 const INIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The quiet time ends after this at the latest, unless it is configured. Maelstrom always waits
-/// this long.
+/// The length of the quiet time, unless it is configured. Maelstrom always waits this long.
 pub const QUIET: Duration = Duration::from_secs(10);
 /// Bytes of nodes' messages in flight. With more, a node must be flooding the network.
 const UNDER_WAY_BYTES_MAX: usize = 1 << 30;
@@ -183,8 +187,7 @@ pub struct Run {
     cut: Option<Cut>,
     /// The node that ended the run early, unless its process has ended.
     blamed: Option<usize>,
-    /// Whether every node has every acknowledged value in the quiet phase.
-    has_recovered: bool,
+    machine: Machine,
     orders: Vec<Order>,
     events: Vec<testbed::Event<Message>>,
 }
@@ -244,7 +247,7 @@ impl Run {
             voided: BTreeSet::new(),
             cut: None,
             blamed: None,
-            has_recovered: false,
+            machine: Machine::new(nodes),
             orders: Vec::new(),
             events: Vec::new(),
             config,

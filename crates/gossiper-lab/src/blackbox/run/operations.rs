@@ -116,7 +116,6 @@ impl Run {
             Ok(Answer::Done) => {
                 if let Ask::Broadcast(value) = ask {
                     self.propagation.acknowledge(value);
-                    self.look_for_recovery();
                 }
                 self.complete(worker, Outcome::Ok);
             }
@@ -142,7 +141,9 @@ impl Run {
     pub(super) fn on_probed(&mut self, node: usize, parsed: &Parsed<'_>) {
         // If the answer is invalid, the clients' own reads will show it.
         let mut has_values = false;
-        if let Ok(Answer::Values(values)) = answer_of(Ask::Read, parsed) {
+        // A value that is newer than the node's final read would seem to be forgotten.
+        let is_outdated = self.phase == Phase::Final && node < self.config.concurrency;
+        if !is_outdated && let Ok(Answer::Values(values)) = answer_of(Ask::Read, parsed) {
             self.on_values(node, true, &values);
             has_values = !values.is_empty();
         }
@@ -156,13 +157,15 @@ impl Run {
             let at = self.since_start(at);
             self.propagation.known(node as u32, &[i64::from(value)], at);
         }
-        self.look_for_recovery();
     }
 
     pub(super) fn on_expired(&mut self, request: Request) {
         match request.asked {
             Asked::Operation(worker, ask) => {
                 self.excused += u64::from(self.is_interrupted[worker]);
+                if !self.is_interrupted[worker] {
+                    self.machine.timeouts.push(self.wait_of(request.node, CLIENT_TIMEOUT));
+                }
                 self.on_unanswered(request.node, ask);
                 self.complete(worker, unanswered(ask));
             }

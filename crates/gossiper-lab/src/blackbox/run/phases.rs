@@ -1,10 +1,16 @@
 //! The phases of a run, and when one follows another.
 
+use std::time::Duration;
+
 use gossiper_core::Instant;
 
+use super::Run;
 use super::message::Ask;
-use super::{QUIET, Run};
 use crate::load::Workload;
+
+/// The last phase of a run ends after this time at the latest. A request may take 5 s to reach its
+/// node, and the node hangs after 10 s of silence.
+pub(super) const LAST_PHASE_MAX: Duration = Duration::from_secs(15);
 
 /// The phase of a run.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -38,6 +44,7 @@ pub(super) struct Phases {
 impl Run {
     pub(super) fn enter(&mut self, phase: Phase) {
         self.phase = phase;
+        self.probes.on_phase(phase);
         let phases = &mut self.phases;
         let since = match phase {
             Phase::SetUp => return,
@@ -56,11 +63,11 @@ impl Run {
             Phase::Drain | Phase::Quiet | Phase::Final if self.busy > 0 => None,
             Phase::Drain if !self.phases.is_healed => Some(self.now),
             // These are the last phases of their runs.
-            Phase::Drain | Phase::Final => Some(self.silences.certain_at(self.now)),
-            Phase::Quiet if self.has_recovered && !self.circling.is_trying() => Some(self.now),
-            Phase::Quiet => {
-                self.phases.quiet.map(|start| start + self.config.quiet.unwrap_or(QUIET))
+            Phase::Drain | Phase::Final => {
+                let start = self.phases.last_reads.or(self.phases.drain)?;
+                Some(self.silences.certain_at(self.now).min(start + LAST_PHASE_MAX))
             }
+            Phase::Quiet => self.phases.quiet.map(|start| start + self.config.recovery()),
             Phase::SetUp | Phase::Over => None,
         }
     }
@@ -73,7 +80,6 @@ impl Run {
                 self.heal();
                 if self.config.workload == Workload::Broadcast && self.phase != Phase::Over {
                     self.enter(Phase::Quiet);
-                    self.look_for_recovery();
                 }
             }
             Phase::Quiet => {
@@ -81,17 +87,15 @@ impl Run {
                 for worker in 0..self.config.concurrency {
                     self.invoke(worker, Ask::Read);
                 }
+                // A node without a client gets a probe in place of a final read.
+                for node in self.config.concurrency..self.config.nodes.len() {
+                    if self.probes.take_last(node, self.now) {
+                        self.probe(node);
+                    }
+                }
             }
             Phase::Final => self.enter(Phase::Over),
             Phase::SetUp | Phase::Over => {}
         }
-    }
-
-    /// Ends the quiet phase if every node has every acknowledged value, and shows it.
-    pub(super) fn look_for_recovery(&mut self) {
-        self.has_recovered = self.phase == Phase::Quiet
-            && self.config.quiet.is_none()
-            && self.propagation.is_complete()
-            && self.propagation.is_own_shown();
     }
 }

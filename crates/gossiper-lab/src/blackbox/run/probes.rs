@@ -5,8 +5,10 @@
 //! appears in an answer for the first time came with one of the messages since the previous probe:
 //! with the first one that contains its number, or else with the last one.
 //!
-//! Nodes may also handle messages later, in a thread or by a timer. So a node that lacks a value is
-//! asked repeatedly. A value that appears without a message counts from the answer. In virtual time,
+//! Nodes may also handle messages later, in a thread or by a timer. So a node is asked repeatedly while
+//! it may have been sent a value that it hasn't listed. Other nodes are left alone, because a probe
+//! would restart a timer that waits for a pause in the input.
+//! A value that appears without a message counts from the answer. In virtual time,
 //! the host may know that a node hasn't run since its last answer, and then it isn't asked again.
 //!
 //! A probe also waits while its node runs ahead of the host, for 120 ms at most. That changes no figure
@@ -18,7 +20,11 @@
 //! nodes that answer first and contact their peers afterwards. After a few trials in a row in which
 //! nodes contacted a peer for no other reason, the probes stop. A timer is such a reason: it also
 //! makes a node contact its peers shortly before the trial.
+//!
+//! In the recovery, clients send nothing, so a probe could repair a node that resends only on requests.
+//! Probes pause there if [`influence`] suspects such nodes, and they end with the final reads.
 
+mod influence;
 #[cfg(test)]
 mod tests;
 
@@ -28,7 +34,8 @@ use std::time::Duration;
 
 use gossiper_core::Instant;
 
-use super::Run;
+use self::influence::{Influence, Streak};
+use super::{Phase, Run};
 use crate::dialect;
 
 /// The time from a message to the probe, so that a node with several threads has handled the
@@ -39,6 +46,8 @@ const INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// Longest time between two probes of a node that lacks a value, unless the interval is longer. A
 /// value that comes without a message is dated up to this much too late.
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
+/// When a node has received nothing for this long, the time between its probes starts to double.
+const BACKOFF_SPAN: Duration = Duration::from_secs(2);
 /// Probes per second to all nodes. With more nodes, the interval grows, because large clusters
 /// share one machine, too.
 const PROBES_PER_S_MAX: u64 = 2_500;
@@ -74,6 +83,10 @@ struct Probed {
     asked_after: u64,
     asked_at: Option<Instant>,
     is_asked: bool,
+    answered_at: Instant,
+    streak: Streak,
+    /// The values that messages have named and the node hasn't listed yet, with the first such time.
+    offered: HashMap<u32, Instant>,
     /// When it last listed its values, also to a client.
     told_at: Option<Instant>,
     /// That list stays current until this time, unless the node receives a line.
@@ -123,6 +136,10 @@ pub(super) struct Probes {
     driven: u32,
     /// Whether a value has come with one of several messages, none of which contains its number.
     has_guessed: bool,
+    /// Whether a node has listed a value that no message to that node has named.
+    is_opaque: bool,
+    influence: Influence,
+    phase: Phase,
     interval: Duration,
     nodes: Vec<Probed>,
     due: BTreeSet<(Instant, usize)>,
@@ -152,6 +169,9 @@ impl Probes {
             trial: None,
             driven: 0,
             has_guessed: false,
+            is_opaque: false,
+            influence: Influence::default(),
+            phase: Phase::SetUp,
             interval: interval.max(INTERVAL_MIN),
             nodes: vec![Probed::default(); nodes],
             due: BTreeSet::new(),
@@ -176,9 +196,35 @@ impl Probes {
         self.driven == DRIVEN_MAX
     }
 
+    pub(super) fn on_phase(&mut self, phase: Phase) {
+        self.phase = phase;
+    }
+
+    /// Whether the probes are paused so that they don't help the nodes to recover.
+    fn is_paused(&self) -> bool {
+        !matches!(self.phase, Phase::SetUp | Phase::Main) && self.influence.is_likely()
+    }
+
+    /// Whether the node may list further values without getting another message, or needs a trial.
+    fn is_worth_polling(&self, node: usize) -> bool {
+        let probed = &self.nodes[node];
+        self.is_opaque || !probed.is_tried || !probed.offered.is_empty()
+    }
+
+    /// Whether to probe the node one last time.
+    pub(super) fn take_last(&mut self, node: usize, now: Instant) -> bool {
+        if self.is_on {
+            self.note_asked(node, 1, now);
+        }
+        self.is_on
+    }
+
     /// When the next probe is due.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        let is_barred = self.trial.is_some() || self.is_stopped();
+        let is_barred = self.trial.is_some()
+            || self.is_stopped()
+            || self.is_paused()
+            || self.phase == Phase::Final;
         self.due.first().filter(|_| !is_barred).map(|&(at, _)| at)
     }
 
@@ -227,6 +273,17 @@ impl Probes {
         }
         let probed = &mut self.nodes[node];
         probed.last_number += 1;
+        if probed.values < self.broadcasts && !self.is_opaque {
+            let is_lacking = |number| {
+                let is_in = |set: &[bool]| {
+                    usize::try_from(number).is_ok_and(|it| set.get(it) == Some(&true))
+                };
+                is_in(&self.is_broadcast) && !is_in(&probed.has)
+            };
+            for value in dialect::numbers(line, is_lacking) {
+                probed.offered.entry(value as u32).or_insert(at);
+            }
+        }
         let line = Arc::clone(line);
         probed.handed_bytes += line.len();
         probed.handed.push_back(Handed { number: probed.last_number, at, line });
@@ -275,12 +332,17 @@ impl Probes {
                 has_timer: disturbed_at + REACTION < probed.contacted_at,
             });
         }
+        self.note_asked(node, times, now);
+        Some((node, times))
+    }
+
+    fn note_asked(&mut self, node: usize, times: u32, now: Instant) {
         self.asked += u64::from(times);
         let probed = &mut self.nodes[node];
         probed.is_asked = true;
         probed.asked_at = Some(now);
         probed.asked_after = probed.last_number;
-        Some((node, times))
+        probed.streak.on_probe();
     }
 
     /// One of a trial's two probes is over. `is_telling` is false if the node had no values,
@@ -304,6 +366,7 @@ impl Probes {
     pub(super) fn on_answered(&mut self, node: usize, now: Instant, has_values: bool) {
         self.on_tried(node, has_values);
         let probed = &mut self.nodes[node];
+        probed.answered_at = now;
         while probed.handed.front().is_some_and(|first| first.number <= probed.asked_after) {
             probed.forget_first();
         }
@@ -318,12 +381,14 @@ impl Probes {
     }
 
     fn plan_next(&mut self, node: usize, now: Instant) {
+        let is_worth_polling = self.is_worth_polling(node);
         let probed = &mut self.nodes[node];
         probed.is_asked = false;
         if probed.last_number > probed.asked_after {
             self.plan(node, now);
-        } else if probed.values < self.broadcasts {
-            let next = now + probed.backoff;
+        } else if probed.values < self.broadcasts && is_worth_polling {
+            let next =
+                now + probed.backoff.max((now - probed.given_at).saturating_sub(BACKOFF_SPAN));
             probed.backoff = (2 * probed.backoff).min(BACKOFF_MAX).max(self.interval);
             self.plan(node, next);
         }
@@ -378,10 +443,11 @@ impl Probes {
             self.broadcasts += 1;
         }
         for node in 0..self.nodes.len() {
+            let is_worth_polling = self.is_worth_polling(node);
             let probed = &mut self.nodes[node];
             let has = probed.has.get(place).is_some_and(|&has| has);
             // A node with a pending probe will be asked soon anyway.
-            if !has && probed.due.is_none() && !probed.is_asked {
+            if !has && is_worth_polling && probed.due.is_none() && !probed.is_asked {
                 probed.backoff = BACKOFF_MAX.max(self.interval);
                 self.plan(node, at + BACKOFF_MAX);
             }
@@ -399,6 +465,7 @@ impl Probes {
         values: &[i64],
         found: &mut Vec<(u32, Instant)>,
     ) {
+        let is_paused = self.is_paused();
         let probed = &mut self.nodes[node];
         if probed.is_down {
             // The answer is from the old process.
@@ -415,6 +482,12 @@ impl Probes {
         }
         let found = &mut found[first..];
         let own: Vec<_> = found.iter().filter_map(|(value, _)| probed.own.take(value)).collect();
+        for (value, at) in found.iter_mut() {
+            let offered = probed.offered.remove(value);
+            self.is_opaque |= offered.is_none() && !own.contains(value);
+            // Without probes, the answer may come many seconds after the value.
+            *at = offered.filter(|_| is_paused).unwrap_or(now);
+        }
         let candidates = || probed.handed.iter().take_while(|handed| handed.number <= until);
         let Some(last) = candidates().last().filter(|_| !found.is_empty()) else {
             return;

@@ -188,6 +188,11 @@ pub struct Files {
     pub(super) values: Vec<ValueLine>,
     /// The value that shows best what went wrong.
     pub(super) example: Option<u32>,
+    /// Whether a slow machine explains why the run isn't valid.
+    pub(super) is_excused: bool,
+    pub(super) allowance: Option<super::limits::Allowance>,
+    /// The evidence for advice on limits.
+    pub(super) measured: Option<super::Measured>,
 }
 
 /// A line of `values.jsonl`: a value whose broadcast arrived at a node.

@@ -66,6 +66,8 @@ impl Run {
             return;
         }
         self.awaited -= 1;
+        let is_starting = request.asked == Asked::Init && self.awaited > 0;
+        self.machine.latest_start = is_starting.then_some(self.now);
         if self.awaited > 0 {
             return;
         }
@@ -135,6 +137,9 @@ impl Run {
             _ => " It must reply with `topology_ok`, even if it doesn't use the topology.".into(),
         };
         let cause = format!("{name} did not answer `{asked}` within {s} s.{hint}");
+        if self.phase != Phase::Over && !flaw::lacks_line_break(&self.unfinished[node]) {
+            self.machine.failed_start = Some(self.wait_of(node, timeout));
+        }
         self.end_because_of(node, Cut::Crashed(cause));
     }
 }

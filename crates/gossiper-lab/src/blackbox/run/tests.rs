@@ -1,6 +1,7 @@
 //! Runs of nodes in memory, in virtual time: every figure counted by hand.
 
 mod advice;
+mod fairness;
 mod tracebacks;
 mod unique_ids;
 mod verdicts;
@@ -270,7 +271,7 @@ fn the_phases_are_those_of_maelstrom() {
 }
 
 #[test]
-fn an_open_quiet_phase_ends_once_every_node_has_every_acknowledged_value() {
+fn the_recovery_takes_ten_seconds_whatever_the_nodes_have() {
     /// The last node accepts no value from its peers, and so never holds what they were given.
     fn deaf(memory: &mut Memory, src: &str, body: &Value) -> Vec<(String, Value)> {
         match memory.name == "n2" && src.starts_with('n') {
@@ -282,7 +283,7 @@ fn an_open_quiet_phase_ends_once_every_node_has_every_acknowledged_value() {
         let (results, ..) = play(RunConfig { quiet: None, ..config(3) }, behavior);
         results.phases_ms.last_reads.unwrap() - results.phases_ms.quiet.unwrap()
     };
-    assert!(quiet_ms(straight) <= 250.0);
+    assert_eq!(quiet_ms(straight), 10_000.0);
     assert_eq!(quiet_ms(deaf), 10_000.0);
 }
 

@@ -54,7 +54,9 @@ impl Run {
             }
             Address::Node(dest) => {
                 self.probes.on_contact(node, now);
+                self.machine.sends.last_message = self.since_start(now);
                 if !is_reply {
+                    self.probes.on_initiative(node, now);
                     self.on_initiative(node, kind);
                 }
                 self.repeats.on_sent(node, dest, line, is_reply, self.history.broadcasts());
@@ -127,6 +129,9 @@ impl Run {
             return self.flow.on_left_out();
         }
         let values = &self.values_in(message);
+        let (sender, round_trip) =
+            ((from, self.since_start(*sent)), self.config.mean_latency(2.0, 0.0));
+        self.machine.sends.on_sent(sender, message.is_reply, values, round_trip);
         let passage =
             Passage { from, to, sent: *sent, arrived, is_reply: message.is_reply, values };
         self.flow.on_passage(&passage);
@@ -148,6 +153,7 @@ impl Run {
         let Envelope { id, from, payload: message, .. } = envelope;
         self.probes.on_given(node, at);
         if let Some(value) = message.broadcast {
+            self.machine.sends.on_under_way(&[value], self.since_start(at));
             self.probes.on_origin(node, value);
             self.probes.on_broadcast(value, at);
             self.flow.on_broadcast(value, node, at);

@@ -8,9 +8,10 @@ fn line(text: &str) -> Arc<[u8]> {
     text.as_bytes().into()
 }
 
-/// Probes of nodes that have passed their trial.
+/// Probes of nodes that have passed their trial, and whose messages may hide values.
 fn tried(nodes: usize) -> Probes {
     let mut probes = Probes::new(nodes, true);
+    probes.is_opaque = true;
     probes.nodes.iter_mut().for_each(|node| node.is_tried = true);
     probes
 }

@@ -229,8 +229,9 @@ fn nodes_that_repeat_their_values_on_a_timer_pass() {
             (Push::Flood, 50, 0),
             (Push::Never, 700, 5),
         ] {
-            let results =
-                results(grid(5, latency_ms), Design { repeat, interval_ms, ..design(push) });
+            // This leaves time for a trial and for three hops.
+            let config = RunConfig { quiet: Some(Duration::from_secs(3)), ..grid(5, latency_ms) };
+            let results = results(config, Design { repeat, interval_ms, ..design(push) });
             assert_eq!(results.figures.valid, Verdict::Valid, "{:#?}", results.reasons);
             assert!(!results.reasons.concat().contains("when it is new"), "{:#?}", results.reasons);
         }

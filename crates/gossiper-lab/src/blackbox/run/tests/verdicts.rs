@@ -243,12 +243,13 @@ fn a_node_that_forgets_values_is_named_for_it() {
 
 #[test]
 fn a_value_that_was_acknowledged_too_early_and_died_with_its_node_is_named() {
-    /// Passes values on two seconds after it has acknowledged them.
+    /// Passes values on two seconds after it has acknowledged them, during the first ten seconds.
     fn lazy(memory: &mut Memory, src: &str, body: &Value) -> Vec<(String, Value)> {
         let mut sent = straight(memory, src, body);
         let is_push = |(dest, _): &(String, Value)| !is_client(dest);
         memory.held.extend(sent.extract_if(.., |one| is_push(one)).map(|one| (memory.now, one)));
-        let is_due = |at: Instant| at + Duration::from_secs(2) <= memory.now;
+        let is_due =
+            |at: Instant| (at + Duration::from_secs(2)).min(Instant(10_000_000_000)) <= memory.now;
         sent.extend(memory.held.extract_if(.., |(at, _)| is_due(*at)).map(|(_, push)| push));
         sent
     }
@@ -290,7 +291,7 @@ fn refused_requests_are_no_silence_and_owe_nothing() {
 }
 
 #[test]
-fn the_quiet_phase_waits_until_nodes_show_the_values_that_they_acknowledged() {
+fn nodes_may_show_a_value_later_than_they_acknowledge_it() {
     /// Shows new values once per second, next at 20.5 s.
     fn batch(memory: &mut Memory, src: &str, body: &Value) -> Vec<(String, Value)> {
         let second = |at: Instant| (at.0 + 500_000_000) / 1_000_000_000;

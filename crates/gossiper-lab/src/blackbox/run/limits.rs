@@ -1,0 +1,121 @@
+//! Holds a run against the limits of a challenge, and allows for a slow machine.
+//!
+//! For each limited figure, the run estimates the lowest value that an idle machine might have
+//! measured. A missed limit fails the challenge only if that estimate misses the limit, too.
+
+use std::time::Duration;
+
+use gossiper_core::Instant;
+
+use super::sends::Second;
+use super::{Files, Measured, Results, Run};
+use crate::challenge::Challenge;
+use crate::figures::{Figures, Quantiles};
+use crate::verdict::{Judgement, Verdict};
+
+/// A stall may cost this many times its length, because the nodes must then work off a backlog.
+const AFTERMATH: u32 = 2;
+/// Retries are the machine's if it has stalled this long in their second and in the second before.
+const RETRY_STALL: Duration = Duration::from_millis(100);
+/// A wasteful node can overload any machine by itself. So the time before the first stall is judged
+/// separately, if it has this many operations. Such a small sample counts only with this share.
+const SAMPLE_OPERATIONS: usize = 90;
+const SAMPLE_SHARE: f64 = 0.7;
+
+/// The figures that an idle machine might have measured, and the sentence that says so.
+#[derive(Debug)]
+pub(super) struct Allowance {
+    figures: Figures,
+    text: String,
+}
+
+impl Files {
+    /// Adds a challenge's outcome to this run's results, which must have none yet. Internal.
+    #[doc(hidden)]
+    pub fn judge(&self, results: &mut Results, challenge: Challenge, deviations: Vec<String>) {
+        let mut outcome = challenge.compare(&results.figures, deviations);
+        if outcome.wants_advice(&results.figures) && outcome.limits.iter().any(|it| !it.passed) {
+            let passes = |allowance: &&Allowance| {
+                challenge.compare(&allowance.figures, Vec::new()).limits.iter().all(|it| it.passed)
+            };
+            if let Some(allowance) = self.allowance.as_ref().filter(passes) {
+                results.figures.valid = Verdict::Unknown;
+                results.reasons.insert(0, allowance.text.clone());
+            } else if let Some(measured) = &self.measured {
+                results.reasons.extend(challenge.advise(&mut outcome, measured));
+            }
+        }
+        results.challenge = Some(outcome);
+    }
+
+    /// Whether these results of the run are undecided because the machine was too slow. Internal.
+    #[doc(hidden)]
+    pub fn blames_machine(&self, results: &Results) -> bool {
+        // Only a valid run has an allowance.
+        self.is_excused || self.allowance.is_some() && results.figures.valid == Verdict::Unknown
+    }
+}
+
+impl Run {
+    /// `None` unless the run is valid, and the machine has stalled.
+    pub(super) fn allowance(
+        &self,
+        figures: &Figures,
+        judgement: &Judgement,
+        measured: Option<&Measured>,
+    ) -> Option<Allowance> {
+        let main = self.phases.main.filter(|_| figures.valid == Verdict::Valid)?;
+        let stalls = &self.machine.stalls;
+        if stalls.of_any(&(main..self.now)).is_zero() {
+            return None;
+        }
+        // No machine shortens the time in the network. Stable latencies may leave out the last hop.
+        let hop = self.config.mean_latency(1.0, 0.0);
+        let transit = measured.map_or(Duration::ZERO, |it| it.median.transit.saturating_sub(hop));
+        let latencies = judgement.values.iter().filter_map(|seen| {
+            let latency = Duration::from_millis(seen.stable_latency_ms()?);
+            let known = main + (seen.known?.at - Instant::START);
+            let delay = AFTERMATH * stalls.of_any(&(known..known + latency));
+            Some(latency.saturating_sub(delay).max(transit.min(latency)).as_millis() as u64)
+        });
+        let mut latencies: Vec<u64> = latencies.collect();
+        latencies.sort_unstable();
+        let mut figures = figures.clone();
+        figures.stable_latency_ms = Quantiles::of_sorted(&latencies);
+        let servers = &mut figures.net.servers;
+        servers.msgs_per_op = servers.msgs_per_op.map(|it| it.min(self.idle_messages_per_op(main)));
+        Some(Allowance { figures, text: self.excuse_text("the missed limits") })
+    }
+
+    fn idle_messages_per_op(&self, main: Instant) -> f64 {
+        let (stalls, seconds) = (&self.machine.stalls, &self.machine.sends.seconds);
+        let at = |second: usize| main + Duration::from_secs(second as u64);
+        let is_slow = |&second: &usize| {
+            stalls.of_any(&(at(second.saturating_sub(1))..at(second + 1))) >= RETRY_STALL
+        };
+        let slow = || (0..seconds.len()).filter(is_slow);
+        let sum = |field: fn(&Second) -> u64| seconds.iter().map(field).sum::<u64>() as f64;
+
+        let operations = self.history.operations();
+        let actual = operations.len() as f64;
+        let time = self.config.time_limit;
+        let lost = AFTERMATH * stalls.of_any(&(main..main + time));
+        let rate = self.config.rate_hz;
+        let idle = (actual + rate * lost.as_secs_f64()).min(rate * time.as_secs_f64()).max(actual);
+
+        let messages = self.journal.servers.messages as f64;
+        let (requests, singles) = (messages - sum(|it| it.replies), sum(|it| it.singles));
+        let retries = slow().map(|second| seconds[second].retries).sum::<u64>() as f64;
+        // Each kind of request has its share of the replies.
+        let estimate = (singles / actual + (requests - singles - retries) / idle) * messages
+            / requests.max(1.0);
+
+        let calm = slow().next().unwrap_or(0);
+        let sample = operations.partition_point(|it| it.invoked.at < self.since_start(at(calm)));
+        if sample < SAMPLE_OPERATIONS {
+            return estimate;
+        }
+        let sent: u64 = seconds[..calm].iter().map(|it| it.messages).sum();
+        estimate.max(SAMPLE_SHARE * sent as f64 / sample as f64)
+    }
+}

@@ -1,0 +1,148 @@
+//! Decides whether a slow machine can explain an invalid run. `limits.rs` does the same for limits.
+//!
+//! Only two kinds of failure can be the machine's: a missing answer, and a value that is still on its
+//! way. Each needs stalls at the time when it happened. If a single failure remains unexplained, the
+//! run stays invalid.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use gossiper_core::Instant;
+
+use super::cause::Evidence;
+use super::sends::Sends;
+use super::stalls::Stalls;
+use super::{INIT_TIMEOUT, Run};
+use crate::propagation::Spread;
+use crate::verdict::{Fate, Judgement, Terms, Verdict, judge_excusing};
+
+/// Stalls explain a missing answer if they fill this share of the wait. A lower share would excuse
+/// nodes that keep each other from running by endless loops.
+const SILENCE_SHARE: f64 = 0.75;
+/// Stalls explain missing values if they fill this share of the recovery.
+const RECOVERY_SHARE: f64 = 0.25;
+/// From this share on, the nodes had no chance to show whether they still send a value.
+const FROZEN_SHARE: f64 = 0.95;
+/// With a shorter recovery, the end of the main phase counts as a part of the recovery.
+const RECOVERY_MIN: Duration = Duration::from_secs(1);
+
+/// A node, and the time for which a client has waited for that node in vain.
+pub(super) type Wait = (usize, Range<Instant>);
+
+/// What a run knows about its machine, and about the events that the machine may have caused.
+#[derive(Debug)]
+pub(super) struct Machine {
+    pub(super) stalls: Stalls,
+    pub(super) sends: Sends,
+    /// The operations that timed out although no fault affected their node.
+    pub(super) timeouts: Vec<Wait>,
+    /// The `init` or `topology` whose timeout has ended the run.
+    pub(super) failed_start: Option<Wait>,
+    /// When the latest node answered `init`, unless all nodes have answered.
+    pub(super) latest_start: Option<Instant>,
+}
+
+impl Machine {
+    pub(super) fn new(nodes: usize) -> Self {
+        Self {
+            stalls: Stalls::new(nodes),
+            sends: Sends::default(),
+            timeouts: Vec::new(),
+            failed_start: None,
+            latest_start: None,
+        }
+    }
+
+    fn explains(&self, (node, span): &Wait) -> bool {
+        self.stalls.of_node(*node, span) >= (span.end - span.start).mul_f64(SILENCE_SHARE)
+    }
+}
+
+impl Run {
+    /// A host in real time reports its machine's stalls here.
+    pub(crate) fn stalls_mut(&mut self) -> &mut Stalls {
+        &mut self.machine.stalls
+    }
+
+    /// The wait for a request whose timeout has just expired.
+    pub(super) fn wait_of(&self, node: usize, timeout: Duration) -> Wait {
+        (node, Instant::START + (self.now - Instant::START).saturating_sub(timeout)..self.now)
+    }
+
+    /// The first reason of an undecided run. `effect` names what the stalls explain.
+    pub(super) fn excuse_text(&self, effect: &str) -> String {
+        let span = self.phases.main.unwrap_or_default()..self.now;
+        format!(
+            "This machine was too slow: it held up the nodes for at least {:.2} s of {:.0} s, which can \
+             explain {effect}. Repeat the run on an idle machine, or with --virtual.",
+            self.machine.stalls.of_any(&span).as_secs_f64(),
+            (span.end - span.start).as_secs_f64(),
+        )
+    }
+
+    /// Why the run is undecided, if it has failures and the machine can explain all of them.
+    pub(super) fn excuse(&self, judgement: &Judgement, evidence: &Evidence<'_>) -> Option<String> {
+        let machine = &self.machine;
+        if machine.stalls.is_empty() || self.first_traceback.is_some() {
+            return None;
+        }
+        let fails = |terms| {
+            judge_excusing(&self.history, self.misconducts.list(), terms, self.excused).verdict
+                == Verdict::Invalid
+        };
+        let is_invalid = judgement.verdict == Verdict::Invalid;
+        // What fails even a run that is cut short doesn't depend on time.
+        if is_invalid && fails(Terms { is_cut_short: true, ..Terms::default() }) {
+            return None;
+        }
+        let answers_well = self.misconducts.list().is_empty() && self.errors.0.is_empty();
+        if self.cut.is_some() {
+            let wait = machine.failed_start.as_ref().filter(|_| answers_well)?;
+            // Not every system tells how long a node has waited for a CPU.
+            let are_others_slow = machine.latest_start > Some(Instant::START + INIT_TIMEOUT / 2);
+            let effect = format!("why {} didn't start in time", self.config.nodes[wait.0]);
+            return (machine.explains(wait) || are_others_slow).then(|| self.excuse_text(&effect));
+        }
+        let lost = judgement.with_fate(Fate::Lost);
+        let availability_min = self.config.availability_min;
+        let all: Vec<u32> = (0..self.history.broadcasts()).collect();
+        let mut waits: Vec<Wait> =
+            evidence.hanging.iter().map(|it| (it.node, it.since..self.now)).collect();
+        if is_invalid && fails(Terms { availability_min, orphaned: &all, ..Terms::default() }) {
+            if !answers_well || machine.timeouts.is_empty() {
+                return None;
+            }
+            waits.extend_from_slice(&machine.timeouts);
+        }
+        if !waits.iter().all(|wait| machine.explains(wait)) {
+            return None;
+        }
+        if lost.is_empty() && !evidence.gaps.are_overdue() {
+            return (!waits.is_empty()).then(|| self.excuse_text("the missing answers"));
+        }
+        let is_missing = |it: &&Spread| judgement.is_missing(it);
+        let missing = evidence.spreads.iter().filter(is_missing).map(|it| it.value).chain(lost);
+        let is_explained = evidence.dropped.is_empty()
+            && evidence.gaps.gone.is_none()
+            && self.are_on_their_way(missing);
+        is_explained.then(|| self.excuse_text("the missing values"))
+    }
+
+    /// Whether the recovery has stalled, and the nodes have given up on none of these values. Nodes have
+    /// given up if they could run for half as long as the recovery without sending the value.
+    fn are_on_their_way(&self, mut values: impl Iterator<Item = u32>) -> bool {
+        let (Some(main), Some(end)) = (self.phases.main, self.phases.last_reads) else {
+            return false;
+        };
+        let Machine { stalls, sends, .. } = &self.machine;
+        let length = self.config.recovery().max(RECOVERY_MIN);
+        let start = Instant::START + (end - Instant::START).saturating_sub(length);
+        let share = stalls.of_any(&(start..end)).div_duration_f64(length);
+        let is_sent = |value| {
+            let sent = if self.flow.knows(value) { sends.last(value) } else { sends.last_message };
+            let since = end.min(main + (sent - Instant::START));
+            end - since < length / 2 + stalls.of_any(&(since..end))
+        };
+        share >= FROZEN_SHARE || share >= RECOVERY_SHARE && values.all(is_sent)
+    }
+}
