@@ -328,7 +328,7 @@ fn exit_code(verdict: Verdict) -> u8 {
 fn unjudged(words: &[&Path], task: Option<TaskArg>) -> Option<String> {
     let (first, rest) = words.split_first()?;
     let task = task.map_or("TASK", |task| Task::from(task).name());
-    if first.is_dir() && !program::is_rust(first) {
+    if first.is_dir() && !program::is_package(first) {
         return Some(format!(
             "To judge the files in a folder, run: gossiper grade --task {task} FOLDER"
         ));

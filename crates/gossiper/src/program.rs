@@ -2,6 +2,7 @@
 
 pub(crate) mod build;
 mod cargo;
+mod go;
 pub(crate) mod source;
 mod store;
 
@@ -14,6 +15,7 @@ use clap::Command;
 use gossiper_lab::testbed::{as_typed, os};
 
 use self::cargo::Rust;
+use self::go::Go;
 
 /// Stands before a flag that is for the node. No argument of a process can contain it.
 const GUARD: char = '\0';
@@ -130,7 +132,7 @@ fn parse(text: &str) -> Result<Vec<String>, String> {
 }
 
 /// Completes a command that begins with a file in the current folder, with a source file, or with a
-/// Cargo package. Builds the program if necessary.
+/// Cargo or Go package. Builds the program if necessary.
 pub(crate) fn startable(mut command: Vec<String>) -> Result<Vec<String>, String> {
     // In `ruby ruby/main.rb`, the first word doesn't name the folder.
     let is_local =
@@ -138,6 +140,10 @@ pub(crate) fn startable(mut command: Vec<String>) -> Result<Vec<String>, String>
     let is_path = command[0].contains(path::is_separator);
     if let Some(rust) = Rust::of(Path::new(&command[0])).filter(|_| is_path || is_local) {
         rust.build()?;
+        return Ok([own_command("run")?, command].concat());
+    }
+    if let Some(go) = Go::of(Path::new(&command[0])).filter(|_| is_path || is_local) {
+        go.build()?;
         return Ok([own_command("run")?, command].concat());
     }
     // The system looks for names without a slash only in PATH.
@@ -166,13 +172,20 @@ pub(crate) fn shown(command: &[String]) -> String {
 /// The words of a command from [`startable`], which may name files, and the sources of its package.
 pub(crate) fn sources(command: &[String]) -> Vec<String> {
     let package = as_typed(command).first().and_then(|it| Rust::of(Path::new(it)));
-    let sources = package.iter().flat_map(Rust::sources).map(|it| it.display().to_string());
+    let go = as_typed(command).first().and_then(|it| Go::of(Path::new(it)));
+    let sources = package.iter().flat_map(Rust::sources).chain(go.iter().flat_map(Go::sources));
+    let sources = sources.map(|it| it.display().to_string());
     command.iter().cloned().chain(sources).collect()
 }
 
 /// Whether a path names a Cargo package, or a source file in one.
 pub(crate) fn is_rust(path: &Path) -> bool {
     Rust::of(path).is_some()
+}
+
+/// Whether a path names a Cargo or Go package, or a source file in one.
+pub(crate) fn is_package(path: &Path) -> bool {
+    is_rust(path) || Go::of(path).is_some()
 }
 
 /// The command that starts this program's own node.

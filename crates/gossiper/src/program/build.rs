@@ -1,7 +1,7 @@
 //! `gossiper run`: starts a node from a source file that must be compiled first.
 //!
 //! Every node starts through this command, and all of them share one build in `store/build`. So the command
-//! of a node names its source. This file builds single files, and `cargo.rs` builds Rust.
+//! of a node names its source. This file builds single files, `cargo.rs` Rust, and `go.rs` Go packages.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,6 +14,7 @@ use gossiper_lab::text::cut;
 use memchr::memmem;
 
 use super::cargo::Rust;
+use super::go::Go;
 use super::source::Language;
 use super::store::{self, BUILDS};
 use crate::exit::{Failure, crash};
@@ -36,7 +37,11 @@ pub(crate) struct RunArgs {
 
 pub(crate) fn run(RunArgs { file_and_args }: &RunArgs) -> Result<u8, Failure> {
     let file = &file_and_args[0];
-    let command = Rust::of(file).map_or_else(|| command(file, false), |rust| rust.command());
+    let command = match (Rust::of(file), Go::of(file)) {
+        (Some(rust), _) => rust.command(),
+        (None, Some(go)) => go.command(),
+        (None, None) => command(file, false),
+    };
     let mut command = command.map_err(crash)?;
     command.args(&file_and_args[1..]);
     os::replace_process(&mut command).map_err(|error| {
@@ -116,15 +121,18 @@ fn build(file: &Path, language: Language, tool: &str, is_forced: bool) -> io::Re
 }
 
 /// Runs a compiler on the `copy` of a file. Its errors name the user's `file`.
-fn compile(compiler: &mut Command, copy: &Path, file: &Path) -> io::Result<()> {
+pub(super) fn compile(compiler: &mut Command, copy: &Path, file: &Path) -> io::Result<()> {
     let output = compiler.stdin(Stdio::null()).output()?;
     if output.status.success() {
         return Ok(());
     }
+    let is_copy = copy != file;
     let [copy, file] =
         [copy, file].map(|it| format!("{}:", it.file_name().unwrap_or_default().display()));
     let rename = |line: &str| {
-        line.split_once(&copy).map_or(line.to_owned(), |(_, rest)| format!("{file}{rest}"))
+        line.split_once(&copy)
+            .filter(|_| is_copy)
+            .map_or(line.to_owned(), |(_, rest)| format!("{file}{rest}"))
     };
     let errors = String::from_utf8_lossy(&output.stderr);
     let lines: Vec<_> =

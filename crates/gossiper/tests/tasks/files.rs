@@ -72,7 +72,7 @@ fn play_test_and_compare_take_a_plain_file() {
     folder.write("my node.py", &format!("\u{feff}{}", source.replace('\n', "\r\n")));
     for (command, args) in [
         ("play", &[][..]),
-        ("test", &["--time-limit", "1", "--rate", "50", "--seed", "7"]),
+        ("test", &["--virtual", "--time-limit", "1", "--rate", "50", "--seed", "7"]),
         ("compare", &[]),
     ] {
         let args = [&[command, "my node.py", "--nodes", "2"], args].concat();
@@ -115,4 +115,32 @@ fn a_file_is_compiled_once_for_all_nodes_and_errors_name_it() {
     folder.write("ann.go", "package main\nfunc main() { oops() }\n");
     let errors = String::from_utf8(command.output().unwrap().stderr).unwrap();
     assert!(errors.contains("\nann.go:2:"), "{errors}");
+}
+
+#[test]
+fn a_go_package_runs_from_its_folder_or_from_one_of_its_files() {
+    if !skip::has_programs(&["go"]) {
+        return;
+    }
+    let folder = Folder::new();
+    let check = |name| gossiper_in(&folder.0, &["check", "case.json", name, "-7"], "");
+    let whole = PROGRAMS[3].2;
+    folder.write("case.json", CASE);
+    folder.write("module/go.mod", "module node\ngo 1.18\n");
+    for package in ["module/cmd/a", "bare"] {
+        folder.write(&format!("{package}/main.go"), "package main\nfunc main() { serve() }\n");
+        folder.write(&format!("{package}/serve.go"), &whole.replace("main()", "serve()"));
+    }
+    for file in ["singles/a.go", "singles/b.go", "drafts/a.go"] {
+        folder.write(file, whole);
+    }
+    folder.write("drafts/b.go", "package main\nfunc unfinished(\n");
+    for name in ["module", "module/cmd/a/serve.go", "bare", "singles/b.go", "drafts/a.go"] {
+        let (code, text) = check(name);
+        assert_eq!(code, Some(0), "{name}: {text}");
+    }
+    folder.write("module/cmd/b/main.go", whole);
+    assert!(check("module").1.contains("module/cmd/a/main.go, module/cmd/b/main.go"));
+    folder.write("bare/serve.go", "package main\nfunc serve() { oops() }\n");
+    assert!(check("bare/main.go").1.contains("serve.go:2:"));
 }
