@@ -238,6 +238,11 @@ impl From<LevelArg> for LevelFilter {
 
 /// The command that repeats a run: what the user typed, with the seed.
 pub(crate) fn command_line(seed: Option<u64>) -> String {
+    gossiper_lab::testbed::os::command_line(command_words(seed).iter().map(String::as_str))
+}
+
+/// The words of [`command_line`].
+pub(crate) fn command_words(seed: Option<u64>) -> Vec<String> {
     let args = gossiper_lab::testbed::os::arguments();
     let mut words: Vec<String> =
         args.iter().skip(1).map(|it| it.to_string_lossy().into()).collect();
@@ -247,7 +252,7 @@ pub(crate) fn command_line(seed: Option<u64>) -> String {
         words.splice(end..end, ["--seed".to_owned(), seed.to_string()]);
     }
     words.insert(0, "gossiper".into());
-    gossiper_lab::testbed::os::command_line(words.iter().map(String::as_str))
+    words
 }
 
 #[cfg(test)]

@@ -18,7 +18,8 @@ pub(crate) const CODES: &str = "\
 Exit codes, for every command:
   0    all went well: the run is valid, or every case passed
   1    a node failed a case or a challenge, or the run is invalid
-  2    undecided: too little happened to tell, or you interrupted test, compare, or grade
+  2    undecided: too little happened to tell, the machine was too slow for test, or you
+       interrupted test, compare, or grade
   254  the arguments or an input file are invalid
   255  a node didn't start or ended by itself, or a file couldn't be written";
 

@@ -58,7 +58,11 @@ impl Node {
     }
 
     fn test(&self) -> (Option<i32>, String) {
-        self.run("test", &["--nodes", "1", "--time-limit", "1", "--seed", "7", "--out", "out"], "")
+        self.run(
+            "test",
+            &["--nodes", "1", "--time-limit", "1", "--quiet", "0", "--seed", "7", "--out", "out"],
+            "",
+        )
     }
 
     fn check(&self, args: &[&str]) -> (Option<i32>, String) {

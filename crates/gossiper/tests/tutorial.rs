@@ -1,8 +1,8 @@
 //! Plays docs/learn/tutorial.md: writes the program as a reader would, runs the page's commands, and compares
 //! what they print with the page.
 //!
-//! The runs are shorter than the page's, and only what any machine prints is compared: the verdict,
-//! its reasons, and the names of the figures.
+//! The runs are shorter than the page's, and in virtual time. So the verdict, its reasons, and the names of the
+//! figures are compared, but no numbers.
 
 #![cfg(unix)]
 
@@ -12,7 +12,6 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::thread;
 
 /// Faults for challenge 3c. Random ones may cut off no message that matters.
 const PARTITION: &str = r#"{"at_ms":0,"start":"partition","shape":"majority","side":["n0","n1"]}"#;
@@ -94,7 +93,7 @@ fn certain(text: &str) -> Vec<String> {
 
 /// Runs the command for some seconds, and with a partition that cuts off messages for certain. The
 /// error has a line of the page that the command didn't print.
-fn play(run: &Run, folder: &Path, python: &str, seconds: &str) -> Result<(), String> {
+fn play(run: &Run, folder: &Path, python: &str) -> Result<(), String> {
     fs::create_dir_all(folder).unwrap();
     let file = folder.join("node.py");
     // Without the site packages, which the page doesn't use, Python starts much faster.
@@ -105,7 +104,15 @@ fn play(run: &Run, folder: &Path, python: &str, seconds: &str) -> Result<(), Str
     let page = run.command.strip_prefix("gossiper ").unwrap();
     let (words, _) = page.split_once(" --time-limit").unwrap_or((page, ""));
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossiper"));
-    command.args(words.split(' ')).args(["--time-limit", seconds, "--rate", "10", "--seed", "4"]);
+    command.args(words.split(' ')).args([
+        "--virtual",
+        "--time-limit",
+        "3",
+        "--rate",
+        "10",
+        "--seed",
+        "4",
+    ]);
     if words.ends_with("3c") {
         command.args(["--fault-plan", "faults.jsonl"]);
     }
@@ -129,24 +136,8 @@ fn the_tutorials_commands_print_its_output() {
     // The page says so after challenge 3b.
     assert_eq!(runs[4].program, fs::read_to_string(root.join("examples/node.py")).unwrap());
     let folder = std::env::temp_dir().join(format!("gossiper-tutorial-{}", std::process::id()));
-    // The nodes mostly wait, so runs take place at the same time. Those of 3d have 25 nodes each.
-    let (small, large) = runs.split_at(7);
-    for group in [small, large] {
-        let results: Vec<_> = thread::scope(|scope| {
-            let start = |number: usize| {
-                let (folder, python) = (folder.join(number.to_string()), &python);
-                scope.spawn(move || play(&group[number], &folder, python, "3"))
-            };
-            let threads: Vec<_> = (0..group.len()).map(start).collect();
-            threads.into_iter().map(|thread| thread.join().unwrap()).collect()
-        });
-        // On a busy machine, so many nodes may miss the time for `init`, or get too few operations.
-        // Such a run is repeated alone, and for longer.
-        for (run, result) in group.iter().zip(results) {
-            let again = |seconds| play(run, &folder.join("again"), &python, seconds);
-            let result = result.or_else(|_| again("6")).or_else(|_| again("15"));
-            result.unwrap_or_else(|error| panic!("{error}"));
-        }
+    for run in &runs {
+        play(run, &folder, &python).unwrap_or_else(|error| panic!("{error}"));
     }
     fs::remove_dir_all(&folder).unwrap();
 }

@@ -30,17 +30,18 @@ const RESULTS: &str = "Results";
 /// checker is stricter: for example, values that circle forever fail the run.
 ///
 ///   gossiper test                             tests gossiper's own node
-///   gossiper test ./node.py --challenge 3d    tests yours
+///   gossiper test ./node.py --challenge 3     tests yours against 3a to 3e
 ///   gossiper test ./node.py --node-flag       gives the node flags of its own
 ///   gossiper test ./node.py --virtual         skips all waiting, and repeats exactly
 ///
 /// The default is real time. --virtual also works with gossiper's own node.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 #[command(verbatim_doc_comment, allow_negative_numbers = true, after_long_help = exit::CODES)]
 pub(crate) struct TestArgs {
     /// The node program, and arguments for it; without one, gossiper's own node
     ///
-    /// The program is a file, or a command in quotes such as "python3 node.py". Nodes run in the
+    /// The program is a file, the folder of a Cargo or Go package, or a command in quotes such as
+    /// "python3 node.py". Nodes run in the
     /// current folder, whereas Maelstrom runs them in the system's temporary folder.
     #[arg(value_name = "PROGRAM", value_parser = program::word)]
     pub(super) program: Vec<String>,
@@ -49,7 +50,10 @@ pub(crate) struct TestArgs {
     #[arg(last = true, value_name = "ARGS")]
     pub(super) args: Vec<String>,
 
-    /// Run a Gossip Glomers challenge, and say whether it is passed: 2, 3a, 3b, 3c, 3d, or 3e
+    /// Run a Gossip Glomers challenge, and say whether it is passed: 2, 3, or one of 3a to 3e
+    ///
+    /// 3 judges all of 3a to 3e, with fixed partitions, in at most three minutes. To repeat one of its
+    /// runs with partitions, add -early or -late to 3c, 3d, or 3e, as in 3c-late.
     ///
     /// If you change one of the challenge's parameters, the run decides nothing about it.
     #[arg(long, value_name = "NAME")]
@@ -106,11 +110,9 @@ pub(crate) struct TestArgs {
     #[arg(long, value_name = "N", default_value = "1n", help_heading = LOAD)]
     pub(super) concurrency: Concurrency,
 
-    /// Time for the nodes to recover before the final reads
+    /// Time for the nodes to recover before the final reads [default: 10]
     ///
-    /// Without it, the run goes on as soon as every node has every acknowledged value, and after 10
-    /// seconds at the latest. Challenges 3d and 3e always wait 10 seconds, as Maelstrom does, because
-    /// their figures include the messages of this phase.
+    /// As in Maelstrom, the messages of this phase count toward the messages per operation.
     #[arg(long, value_name = "SECONDS", value_parser = seconds_or_zero, help_heading = LOAD)]
     pub(super) quiet: Option<Duration>,
 
@@ -148,7 +150,8 @@ pub(crate) struct TestArgs {
 
     /// The folder for the results [default: store/WORKLOAD/TIME, linked from store/latest]
     ///
-    /// The results of an earlier run in this folder are replaced.
+    /// The results of an earlier run in this folder are replaced. --challenge 3 makes a subfolder for
+    /// each of its runs.
     #[arg(long, value_name = "DIR", help_heading = RESULTS)]
     pub(super) out: Option<PathBuf>,
 
@@ -201,6 +204,29 @@ const ONLY_MAELSTROMS: [&str; 13] = [
 ];
 
 impl TestArgs {
+    /// The arguments for one run of challenge 3.
+    pub(super) fn for_part(&self, part: ChallengeArg) -> Self {
+        let out = self.out.as_ref().map(|out| out.join(part.to_string()));
+        Self { challenge: Some(part), out, ..self.clone() }
+    }
+
+    /// A flag that changes a parameter of the broadcast challenges.
+    pub(super) fn parameter_flag(&self) -> Option<&'static str> {
+        let flags = [
+            ("--nodes", self.node_count.is_some()),
+            ("--time-limit", self.time_limit.is_some()),
+            ("--rate", self.rate.is_some()),
+            ("--latency", self.latency.is_some()),
+            ("--latency-dist", self.latency_dist != Distribution::Constant),
+            ("--workload", self.workload() != WorkloadArg::Other(Workload::Broadcast)),
+            ("--quiet", self.quiet.is_some()),
+            ("--nemesis", !self.nemesis.is_empty()),
+            ("--nemesis-target", self.nemesis_target.is_some()),
+            ("--fault-plan", self.fault_plan.is_some()),
+        ];
+        flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
+    }
+
     /// The command that opens a run's folder in `gossiper play`, with the same node program.
     pub(super) fn watch_command(&self, folder: &Path) -> String {
         let folder = folder.to_string_lossy();

@@ -5,42 +5,30 @@ mod challenge;
 mod folder;
 mod kills;
 mod memory;
+mod outcome;
+mod plan;
 mod progress;
+mod session;
 mod summary;
+mod whole;
 
-use std::fs;
-use std::io::{BufWriter, Write as _, stderr};
+use std::io::{Write as _, stderr};
 use std::process::ExitCode;
-use std::time::{Duration, SystemTime};
 
-use gossiper_lab::challenge::Parameters;
-use gossiper_lab::fault::{Event, FaultPlan, Intensity, Kind, PlanConfig};
-use gossiper_lab::in_memory;
-use gossiper_lab::input;
+use gossiper_lab::challenge::Challenge;
 use gossiper_lab::load::Workload;
-use gossiper_lab::network::{Distribution, Latency};
-use gossiper_lab::process::{self, Hosted, ProcessConfig};
 use gossiper_lab::recording::NODES_MAX;
-use gossiper_lab::report;
-use gossiper_lab::run::{About, Run, RunConfig};
 use gossiper_lab::testbed;
 use gossiper_lab::verdict::Verdict;
 use gossiper_maelstrom::Settings;
 
-use self::args::TargetArg;
 pub(crate) use self::args::TestArgs;
 use self::challenge::{ChallengeArg, WorkloadArg};
-use self::folder::Folder;
 use self::progress::Progress;
+use self::session::{Played, Session};
 use crate::exit::{self, Failure, bad, crash};
 use crate::flags::note;
 use crate::program;
-
-/// Maelstrom's defaults. A challenge may have others.
-const TIME_LIMIT: Duration = Duration::from_secs(60);
-const RATE_HZ: f64 = 5.0;
-/// `net.jsonl` is written in pieces of this size.
-const JOURNAL_BUFFER_BYTES: usize = 1 << 20;
 
 /// Runs the command.
 pub(crate) fn run(args: &TestArgs) -> ExitCode {
@@ -57,91 +45,45 @@ fn try_run(args: &TestArgs) -> Result<u8, Failure> {
     for flag in args.maelstroms_flags() {
         note(&format!("gossiper test doesn't have Maelstrom's {flag}, so your nodes get it"));
     }
-    let config = config(args, seed)?;
-    let name = program::shown(&program.command);
-    let hosted_program = match program.in_memory {
-        Some(_) => testbed::Program::new(program.command.clone()),
-        None => args.clock.program(program.command.clone(), &name)?,
-    };
-    if program.in_memory.is_none() && config.faults.has(Kind::Pause) {
-        hosted_program.allow_pauses().map_err(bad)?;
+    match args.challenge {
+        Some(ChallengeArg::Whole) => whole::run(args, &program, seed),
+        _ => run_once(args, &program, seed),
     }
-    let started = SystemTime::now();
-    let workload = args.workload();
-    let folder = Folder::make(args.out.as_deref(), workload.name(), started).map_err(crash)?;
-    let deviations = args.challenge.map(|challenge| deviations(args, &config, challenge));
-    let about = about(args, &config, &program, started, deviations.clone());
-    say(&summary::head(&config, workload, &about, args.clock.clock()));
+}
 
-    let net = fs::File::create(folder.path().join("net.jsonl")).map_err(crash)?;
-    let net = Box::new(BufWriter::with_capacity(JOURNAL_BUFFER_BYTES, net));
-    let run = match workload {
-        WorkloadArg::UniqueIds => Run::with_unique_ids(config, net),
-        WorkloadArg::Other(_) => Run::new(config, net),
-    };
-    let run = run.map_err(|error| {
-        folder.discard();
-        bad(error)
-    })?;
+fn run_once(args: &TestArgs, program: &Program, seed: u64) -> Result<u8, Failure> {
+    let config = plan::config(args, seed)?;
+    let is_published = args.challenge.is_none()
+        && plan::deviations(args, &config, ChallengeArg::Broadcast(Challenge::EfficientI))
+            .is_empty();
+    let session = Session::new(args, program, program.hosted(args)?, config)?;
+    say(&summary::head(&session.config, args.workload(), &session.about, args.clock.clock()));
+
     let interrupted = testbed::os::interrupts().map_err(crash)?;
-    let mut progress = Progress::new(run.config());
+    let mut progress = Progress::new(&session.config);
     // Print the folder only after the nodes have started, because it is removed if they can't.
-    let mut place = Some(format!("results in {}", folder.path().display()));
-    let mut observe = |report: &process::Report<'_>| {
+    let mut place = Some(format!("results in {}", session.folder.path().display()));
+    let played = session.play(&interrupted, &mut |report| {
         if let Some(place) = place.take() {
             say(&place);
         }
-        progress.on(report);
-    };
-    let played = if let Some(node) = &program.in_memory {
-        let start = |_, starts| memory::InMemory::new(node, starts);
-        let hosted = in_memory::play(run, start, &interrupted, &mut |report| observe(&report));
-        Ok(Hosted {
-            run: hosted.run,
-            lateness_ms: Vec::new(),
-            last_lines: Vec::new(),
-            failure: None,
-        })
-    } else {
-        let process = ProcessConfig {
-            command: program.command,
-            log_folder: folder.path().join("node-logs"),
-            reports_stderr: args.log_stderr,
-            owns_children: true,
-        };
-        process::play_program(run, hosted_program, &process, &interrupted, &mut |report| {
-            observe(&report)
-        })
-    };
+        progress.on(&report);
+    });
     progress.finish();
-    let hosted = played.map_err(|error| {
-        folder.discard();
-        args.clock.failure(&name, error)
-    })?;
+    let played = played?;
+    played.save(args)?;
 
-    let about = About { lateness_ms: hosted.lateness_ms, ..about };
-    let suspects = summary::suspects(&hosted.run, &hosted.last_lines);
-    let has_traceback = !hosted.run.nodes_with_tracebacks().is_empty();
-    let (mut results, files) = hosted.run.finish(about);
-    if let (Some(ChallengeArg::UniqueIds), Some(deviations)) = (args.challenge, deviations) {
-        results.challenge = Some(ChallengeArg::of_unique_ids(deviations));
-    }
-    results.write_with_clock(folder.path(), args.clock.clock()).map_err(crash)?;
-    files.write(folder.path()).map_err(crash)?;
-    // Without a report, there are still the results.
-    if let Err(error) = report::write(folder.path()) {
-        say_err(&format!("there is no report: {error}"));
-    }
-    folder.point_latest();
+    let Played { results, files, folder } = played;
     folder.prune_store(args.keep);
-    say(&summary::tail(&results, &suspects, has_traceback, folder.path()));
-    if results.figures.valid == Verdict::Invalid && results.plan.nodes.len() <= NODES_MAX {
-        say(&format!("watch   {}", args.watch_command(folder.path())));
-    }
-    let is_crash = results.is_crash || hosted.failure.is_some();
-    let run = results.figures.valid;
-    let of_challenge = results.challenge.as_ref().and_then(|challenge| challenge.verdict(run));
-    Ok(if is_crash { exit::CRASHED } else { of_challenge.unwrap_or(run).exit_code() })
+    let after = match results.figures.valid {
+        Verdict::Invalid if results.plan.nodes.len() <= NODES_MAX => {
+            format!("watch   {}", args.watch_command(folder.path()))
+        }
+        Verdict::Valid if is_published => outcome::published(&results),
+        _ => String::new(),
+    };
+    say(&summary::tail(&results, &files, folder.path(), &after));
+    Ok(session::exit_code(&results))
 }
 
 /// The program that the nodes run.
@@ -162,6 +104,14 @@ impl Program {
         let shown = program::shown(&command)
             + if args.clock.is_virtual() { ", in virtual time" } else { "" };
         Ok(Self { command, shown, in_memory: None })
+    }
+
+    /// The program under the chosen clock.
+    fn hosted(&self, args: &TestArgs) -> Result<testbed::Program, Failure> {
+        match self.in_memory {
+            Some(_) => Ok(testbed::Program::new(self.command.clone())),
+            None => args.clock.program(self.command.clone(), &program::shown(&self.command)),
+        }
     }
 
     fn own(args: &TestArgs, seed: u64) -> Result<Self, String> {
@@ -198,144 +148,6 @@ impl Program {
         }
         Ok(Self { command, shown, in_memory })
     }
-}
-
-fn config(args: &TestArgs, seed: u64) -> Result<RunConfig, Failure> {
-    let preset = args.challenge.map(|challenge| challenge.parameters());
-    let of_preset = |field: fn(&Parameters) -> f64| preset.as_ref().map(field);
-    let count = args.node_count.or(preset.map(|preset| preset.nodes));
-    let nodes = RunConfig::node_names(count);
-    let time_limit = args.time_limit.or(preset.map(|preset| preset.time_limit));
-    let time_limit = time_limit.unwrap_or(TIME_LIMIT);
-    let mean_ms = args.latency.or(preset.map(|preset| preset.latency_ms)).unwrap_or(0);
-    let faults = fault_plan(args, &nodes, time_limit, seed)?;
-    Ok(RunConfig {
-        workload: match args.workload() {
-            WorkloadArg::UniqueIds => Workload::Echo,
-            WorkloadArg::Other(workload) => workload,
-        },
-        time_limit,
-        rate_hz: args.rate.or(of_preset(|preset| preset.rate_hz)).unwrap_or(RATE_HZ),
-        concurrency: args.concurrency.of(nodes.len()),
-        latency: Latency { mean_ms, distribution: args.latency_dist },
-        topology: args.topology,
-        quiet: args.quiet.or(preset.and_then(|preset| preset.quiet)),
-        faults,
-        availability_min: args
-            .availability
-            .or(args.challenge.and_then(|challenge| challenge.availability())),
-        seed,
-        probes: !args.no_probes,
-        log_net_send: args.log_net_send,
-        log_net_recv: args.log_net_recv,
-        nodes,
-    })
-}
-
-fn fault_plan(
-    args: &TestArgs,
-    nodes: &[String],
-    time_limit: Duration,
-    seed: u64,
-) -> Result<FaultPlan, Failure> {
-    if let Some(path) = &args.fault_plan {
-        let text = input::read(path)
-            .map_err(|error| bad(format!("cannot read {}: {error}", path.display())))?;
-        let plan = FaultPlan::from_json_with_names(&text, nodes)
-            .map_err(|error| bad(format!("{}: {error}", path.display())))?;
-        let is_late = |event: &&Event| u128::from(event.at_ms) > time_limit.as_millis();
-        let late = plan.events().iter().filter(is_late).count();
-        if late > 0 {
-            let is_are = if late == 1 { "event comes" } else { "events come" };
-            note(&format!(
-                "{late} {is_are} after the time limit in {}, and will not happen",
-                path.display()
-            ));
-        }
-        return Ok(plan);
-    }
-    if args.nemesis_target.is_some() && !kinds(args).iter().any(|kind| kind.has_target()) {
-        return Err(bad(
-            "--nemesis-target has no effect: add a --nemesis that hits some of the nodes, \
-                        partition, one-way, kill, or pause, or leave it out",
-        ));
-    }
-    let plan = PlanConfig {
-        nodes: nodes.len(),
-        kinds: kinds(args),
-        time_limit,
-        interval: args.nemesis_interval,
-        target: args.nemesis_target.unwrap_or(TargetArg::Random).target(),
-        intensity: Intensity::default(),
-    };
-    kills::draw_spaced(&plan, seed).map_err(bad)
-}
-
-/// The kinds of faults from the command line or the challenge.
-fn kinds(args: &TestArgs) -> Vec<Kind> {
-    let has_partitions =
-        args.challenge.is_some_and(|challenge| challenge.parameters().has_partitions);
-    match args.nemesis.is_empty() && has_partitions {
-        true => vec![Kind::Partition],
-        false => args.nemesis.clone(),
-    }
-}
-
-fn about(
-    args: &TestArgs,
-    config: &RunConfig,
-    program: &Program,
-    started: SystemTime,
-    deviations: Option<Vec<String>>,
-) -> About {
-    let nemesis = match &args.fault_plan {
-        Some(path) => vec![path.display().to_string()],
-        None => kinds(args).iter().map(Kind::to_string).collect(),
-    };
-    About {
-        command: crate::cli::command_line(Some(config.seed)),
-        program: program.shown.clone(),
-        nemesis,
-        nemesis_interval: args.nemesis_interval,
-        nemesis_target: args.nemesis_target.unwrap_or(TargetArg::Random).name().into(),
-        challenge: match args.challenge {
-            Some(ChallengeArg::Broadcast(challenge)) => deviations.map(|all| (challenge, all)),
-            _ => None,
-        },
-        started: humantime::format_rfc3339_seconds(started).to_string(),
-        lateness_ms: Vec::new(),
-    }
-}
-
-/// The parameters that differ from the challenge's.
-fn deviations(args: &TestArgs, config: &RunConfig, challenge: ChallengeArg) -> Vec<String> {
-    let kinds = kinds(args);
-    let run = Parameters {
-        nodes: config.nodes.len(),
-        time_limit: config.time_limit,
-        rate_hz: config.rate_hz,
-        latency_ms: config.latency.mean_ms,
-        has_partitions: args.fault_plan.is_none() && kinds.contains(&Kind::Partition),
-        quiet: config.quiet,
-    };
-    let mut deviations = run.deviations_from(&challenge.parameters());
-    if args.fault_plan.is_some() {
-        deviations.push("a plan of faults".into());
-    }
-    let others = kinds.iter().filter(|&&kind| kind != Kind::Partition);
-    deviations.extend(others.map(|kind| format!("the fault {kind}")));
-    if args.workload() != challenge.workload() {
-        deviations.push(format!("workload {}", args.workload()));
-    }
-    if let (Some(own), Some(min)) = (challenge.availability(), config.availability_min)
-        && min < own
-    {
-        deviations.push(format!("a required availability of {min}"));
-    }
-    if config.latency.distribution != Distribution::Constant {
-        deviations.push(format!("{} latency", config.latency.distribution));
-    }
-    deviations
 }
 
 /// Prints to stdout, in color if it is a terminal and NO_COLOR isn't set. If its reader is gone,

@@ -3,8 +3,9 @@
 use std::io::{IsTerminal as _, Write as _, stderr};
 use std::time::{Duration, Instant};
 
+use gossiper_lab::load::Workload;
 use gossiper_lab::process::Report;
-use gossiper_lab::run::{Phase, Run, RunConfig};
+use gossiper_lab::run::{Phase, QUIET, Run, RunConfig};
 use indicatif::{ProgressBar, ProgressStyle};
 
 /// The time between two lines if there is no terminal.
@@ -15,20 +16,28 @@ pub(super) struct Progress {
     bar: Option<ProgressBar>,
     last_line: Instant,
     total: Duration,
+    /// Names the run, if the command has several.
+    label: Option<String>,
 }
 
 impl Progress {
     pub(super) fn new(config: &RunConfig) -> Self {
-        let total = config.time_limit + config.quiet.unwrap_or_default();
+        let recovery =
+            (config.workload == Workload::Broadcast).then(|| config.quiet.unwrap_or(QUIET));
+        let total = config.time_limit + recovery.unwrap_or_default();
         let bar = stderr().is_terminal().then(|| {
             let bar = ProgressBar::new(total.as_millis() as u64);
             // The template is a valid constant.
-            let style = ProgressStyle::with_template("{bar:30.cyan} {msg}")
+            let style = ProgressStyle::with_template("{bar:30.cyan} {wide_msg}")
                 .unwrap_or_else(|_| ProgressStyle::default_bar());
             bar.set_style(style.progress_chars("━╸─"));
             bar
         });
-        Self { bar, last_line: Instant::now(), total }
+        Self { bar, last_line: Instant::now(), total, label: None }
+    }
+
+    pub(super) fn labelled(self, label: &str) -> Self {
+        Self { label: Some(label.to_owned()), ..self }
     }
 
     pub(super) fn on(&mut self, report: &Report<'_>) {
@@ -50,10 +59,10 @@ impl Progress {
         let passed = run.main_since().map_or(Duration::ZERO, |start| now - start);
         if let Some(bar) = &self.bar {
             bar.set_position(passed.min(self.total).as_millis() as u64);
-            bar.set_message(state(run, passed));
+            bar.set_message(state(run, passed, self.label.as_deref()));
         } else if self.last_line.elapsed() >= LINE_INTERVAL {
             self.last_line = Instant::now();
-            self.line(&state(run, passed));
+            self.line(&state(run, passed, self.label.as_deref()));
         }
     }
 
@@ -66,7 +75,7 @@ impl Progress {
     }
 }
 
-fn state(run: &Run, passed: Duration) -> String {
+fn state(run: &Run, passed: Duration, label: Option<&str>) -> String {
     let phase = match run.phase() {
         Phase::SetUp => "starting nodes",
         Phase::Main => "load",
@@ -75,6 +84,9 @@ fn state(run: &Run, passed: Duration) -> String {
         Phase::Final => "final reads",
         Phase::Over => "done",
     };
+    if let Some(label) = label {
+        return format!("{label}: {phase}");
+    }
     let operations = run.history().operations().len();
     let messages = run.messages();
     let per_op = match operations {

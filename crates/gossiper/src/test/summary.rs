@@ -70,13 +70,14 @@ pub(super) fn suspects(run: &Run, last_lines: &[String]) -> Vec<(String, Vec<Str
 /// The verdict, its reasons, and the figures.
 pub(super) fn tail(
     results: &Results,
-    suspects: &[(String, Vec<String>)],
-    has_traceback: bool,
+    files: &gossiper_lab::run::Files,
     folder: &Path,
+    after: &str,
 ) -> String {
+    let (suspects, has_traceback): (&[(String, Vec<String>)], _) = (&[], false);
     let figures = &results.figures;
     let mut text = String::from("\n");
-    challenge(&mut text, results);
+    text += &super::outcome::lines(results, files);
     let verdict = match figures.valid {
         Verdict::Valid => "valid",
         Verdict::Invalid => "INVALID",
@@ -148,12 +149,13 @@ pub(super) fn tail(
         );
     }
     let report = folder.join("report.html");
-    let _ = write!(text, "\nrepeat  {}\nreport  {}", results.plan.command, report.display());
+    let _ =
+        write!(text, "\nrepeat  {}\nreport  {}\n{after}", results.plan.command, report.display());
     text
 }
 
 /// A word in the color of its verdict.
-fn colored(verdict: Verdict, word: &str) -> String {
+pub(super) fn colored(verdict: Verdict, word: &str) -> String {
     let color = match verdict {
         Verdict::Valid => AnsiColor::Green,
         Verdict::Invalid => AnsiColor::Red,
@@ -227,45 +229,6 @@ fn latencies<T: Copy>(
     row(text, name, &figure);
 }
 
-/// Whether the node passed the challenge, and each figure with its limit.
-fn challenge(text: &mut String, results: &Results) {
-    let Some(challenge) = &results.challenge else { return };
-    let verdict = challenge.verdict(results.figures.valid);
-    let outcome = match verdict {
-        Some(Verdict::Valid) => "passed".to_owned(),
-        Some(Verdict::Invalid) => "not passed".to_owned(),
-        Some(Verdict::Unknown) => "undecided".to_owned(),
-        None => format!("undecided, because this run had {}", challenge.deviations.join(", ")),
-    };
-    let outcome = colored(verdict.unwrap_or(Verdict::Unknown), &outcome);
-    let _ = writeln!(text, "Challenge {}: {outcome}", challenge.name);
-    // A run with other parameters neither passes nor fails.
-    let is_own = verdict.is_some();
-    if !is_own && !challenge.limits.is_empty() {
-        text.push_str("  For comparison, its limits:\n");
-    }
-    let against_limit = |limit: &LimitOutcome| match (is_own, limit.passed) {
-        (true, true) => "passed",
-        (true, false) => "FAILED",
-        (false, true) => "below the limit",
-        (false, false) => "not below the limit",
-    };
-    for limit in challenge.limits.iter().filter(|limit| limit.measured.is_some()) {
-        let unit = if limit.unit.is_empty() { String::new() } else { format!(" {}", limit.unit) };
-        let measured = match limit.measured {
-            Some(measured) if limit.unit.is_empty() => format!("{measured:.2}"),
-            Some(measured) => format!("{measured:.0}{unit}"),
-            None => String::new(),
-        };
-        let figure = format!(
-            "{measured:<12}< {:<12}{}",
-            format!("{}{unit}", limit.limit),
-            against_limit(limit)
-        );
-        row(text, &limit.what, figure.trim_end());
-    }
-    for advice in &challenge.advice {
-        let _ = writeln!(text, "  {advice}");
-    }
-    text.push('\n');
+pub(super) fn failure(results: &Results, _: &gossiper_lab::run::Files, _: usize) -> String {
+    format!("  {}", results.reasons.join("\n  "))
 }

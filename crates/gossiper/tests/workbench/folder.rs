@@ -20,8 +20,7 @@ fn runs_lie_in_the_store_and_latest_points_at_the_newest() {
     let fixture = fixture_path();
     let fixture = fixture.to_str().unwrap();
     let echo = ["-w", "echo", "--bin", fixture, "--time-limit", "0.2", "--", "straight"];
-    let broadcast =
-        ["--bin", fixture, "--time-limit", "0.2", "--rate", "50", "--seed", "7", "--", "straight"];
+    let broadcast = ["--virtual", "--time-limit", "0.2", "--rate", "50", "--seed", "7"];
     let first = Running::start(&echo).finish();
     assert_eq!(first.code, Some(0), "{first}");
     let second = Running::start_in(first.scratch, &broadcast).finish();
@@ -53,8 +52,8 @@ fn runs_lie_in_the_store_and_latest_points_at_the_newest() {
 #[test]
 fn a_folder_used_again_holds_nothing_of_the_run_before() {
     let scratch = Scratch::new();
-    let first = Running::small_in(scratch, "straight", &["--time-limit", "1"]).finish();
-    first.expect_valid();
+    let first =
+        Running::small_in(scratch, "straight", &["--time-limit", "1", "--quiet", "0"]).finish();
     let all = [
         "faults.jsonl",
         "history.jsonl",

@@ -8,6 +8,7 @@
 
 mod arguments;
 mod broken;
+mod challenge;
 mod clocks;
 mod command;
 mod compare;

@@ -25,11 +25,11 @@ const FLAGS: [&str; 16] = [
     "11",
 ];
 
-fn in_both_hosts(faults: &[&str]) -> [Finished; 2] {
+fn in_both_hosts(faults: &[&str]) -> [Running; 2] {
     let flags = [&FLAGS[..], faults].concat();
     let real = Running::start(&flags);
-    let played = Running::start(&[&flags[..], &["--virtual"]].concat()).finish();
-    [real.finish(), played]
+    let played = Running::start(&[&flags[..], &["--virtual"]].concat());
+    [real, played]
 }
 
 /// The clients' operations in the main phase, in order.
@@ -46,7 +46,7 @@ fn operations(run: &Finished) -> Vec<(Value, Value)> {
 #[test]
 fn one_plan_has_the_same_verdict_and_operations_in_both_hosts() {
     let faults = [&[][..], &["--nemesis", "partition,loss", "--nemesis-interval", "2"]];
-    for [real, played] in &faults.map(in_both_hosts) {
+    for [real, played] in &faults.map(in_both_hosts).map(|runs| runs.map(Running::finish)) {
         assert_eq!((real.code, played.code), (Some(0), Some(0)), "{real}\n{played}");
         // Processes are late, and delays are never caught up.
         let (real, played) = (operations(real), operations(played));

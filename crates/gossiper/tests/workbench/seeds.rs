@@ -21,7 +21,7 @@ const FLAGS: [&str; 10] = [
 
 fn with_seed(kind: &str, seed: &str) -> Running {
     let mut flags = FLAGS.to_vec();
-    flags.extend(["--seed", seed]);
+    flags.extend(["--seed", seed, "--quiet", "0"]);
     Running::small(kind, &flags)
 }
 

@@ -145,7 +145,7 @@ fn processes_outside_the_group_end_with_the_run_and_with_their_node() {
 #[cfg_attr(not(target_os = "linux"), ignore = "finds processes through /proc")]
 fn a_run_that_comes_to_its_end_leaves_no_process() {
     let runs = ["stubborn", "runaway", "parent", "exits", "hangs-at-init"];
-    let runs = runs.map(|kind| Running::small(kind, &["--time-limit", "1"]));
+    let runs = runs.map(|kind| Running::small(kind, &["--time-limit", "1", "--quiet", "0"]));
     for run in runs {
         let mark = run.mark().to_owned();
         let run = run.finish();

@@ -1,0 +1,87 @@
+//! The lines that say whether a single run passes its challenge.
+
+use std::fmt::Write as _;
+
+use gossiper_lab::challenge::{Challenge, LimitOutcome};
+use gossiper_lab::run::{Files, Results};
+use gossiper_lab::verdict::Verdict;
+
+pub(super) use super::summary::colored;
+
+/// Follows "undecided, because".
+pub(super) const TOO_SLOW: &str = "this machine was too slow";
+const NO_PARTITIONS: &str =
+    "  This run hasn't tried partitions, which 3d and 3e also demand. --challenge 3 tries them.\n";
+
+/// The outcome, each figure with its limit, and an empty line. Most runs without a challenge get nothing.
+pub(super) fn lines(results: &Results, files: &Files) -> String {
+    let slow = files.blames_machine(results).then(|| format!("undecided, because {TOO_SLOW}"));
+    let Some(challenge) = &results.challenge else {
+        return slow
+            .map_or(String::new(), |it| format!("Result: {}\n\n", colored(Verdict::Unknown, &it)));
+    };
+    let verdict = challenge.verdict(results.figures.valid);
+    let outcome = slow.unwrap_or_else(|| match verdict {
+        Some(Verdict::Valid) => "passed".to_owned(),
+        Some(Verdict::Invalid) => "not passed".to_owned(),
+        Some(Verdict::Unknown) => "undecided".to_owned(),
+        None => format!("undecided, because this run had {}", challenge.deviations.join(", ")),
+    });
+    let outcome = colored(verdict.unwrap_or(Verdict::Unknown), &outcome);
+    let mut text = format!("Challenge {}: {outcome}\n", challenge.name);
+    if verdict.is_none() && !challenge.limits.is_empty() {
+        text.push_str("  For comparison, its limits:\n");
+    }
+    let is_decided = verdict.is_some_and(|it| it != Verdict::Unknown);
+    for limit in challenge.limits.iter().filter(|limit| limit.measured.is_some()) {
+        let word = match (is_decided, limit.passed) {
+            (true, true) => "passed",
+            (true, false) => "FAILED",
+            (false, true) => "below the limit",
+            (false, false) => "not below the limit",
+        };
+        let _ =
+            writeln!(text, "  {:<24}{:<12}{:<14}{word}", limit.what, measured(limit), bound(limit));
+    }
+    if verdict.is_some()
+        && !challenge.limits.is_empty()
+        && results.figures.valid != Verdict::Invalid
+    {
+        text.push_str(NO_PARTITIONS);
+    }
+    text + "\n"
+}
+
+/// The limits of 3d and 3e, for a run that has their parameters but names no challenge.
+pub(super) fn published(results: &Results) -> String {
+    let [first, second] = [Challenge::EfficientI, Challenge::EfficientII]
+        .map(|challenge| challenge.outcome(&results.figures, Vec::new()).limits);
+    let mut text = format!("\n{:<38}{:<22}3e\n", "The limits of the challenges", "3d");
+    let cell = |it: &LimitOutcome| {
+        format!("{:<11}{}", bound(it), if it.passed { "met" } else { "missed" })
+    };
+    for (first, second) in first.iter().zip(&second) {
+        let _ = writeln!(
+            text,
+            "  {:<24}{:<12}{:<22}{}",
+            first.what,
+            measured(first),
+            cell(first),
+            cell(second)
+        );
+    }
+    text + NO_PARTITIONS.trim_end()
+}
+
+/// A figure with its unit.
+pub(super) fn measured(limit: &LimitOutcome) -> String {
+    match limit.measured {
+        Some(measured) if limit.unit.is_empty() => format!("{measured:.2}"),
+        Some(measured) => format!("{measured:.0} {}", limit.unit),
+        None => "unknown".into(),
+    }
+}
+
+fn bound(limit: &LimitOutcome) -> String {
+    format!("< {} {}", limit.limit, limit.unit)
+}
