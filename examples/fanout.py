@@ -4,15 +4,19 @@
 import json
 import random
 import sys
+from collections import Counter
 from itertools import count
 from typing import Any
 
 Body = dict[str, Any]
 K = 2
+if sys.argv[1:]:  # Try `gossiper compare fanout.py --arg 2,3,4`.
+    K = int(sys.argv[1])
 
 name = ""
 peers: list[str] = []
 values: list[Any] = []
+stats: Counter[str] = Counter()
 msg_ids = count()  # The course's samples number the replies from 0.
 
 
@@ -31,6 +35,7 @@ def gossip(value: Any, source: str, hops: int) -> None:
     candidates = [peer for peer in peers if peer != source]
     for peer in random.sample(candidates, min(K, len(candidates))):
         send(peer, {"type": "gossip", "message": value, "hops": hops})
+        stats["pushes"] += 1
 
 
 def learn(value: Any, source: str, hops: int) -> None:
@@ -38,6 +43,16 @@ def learn(value: Any, source: str, hops: int) -> None:
     if value not in values:
         values.append(value)
         gossip(value, source, hops)
+
+
+def statistics() -> Body:
+    broadcasts, pushes = stats["broadcasts"], stats["pushes"]
+    return {
+        "broadcasts_received": broadcasts,
+        "gossip_messages_sent": pushes,
+        "messages_per_op": pushes / broadcasts if broadcasts else 0,
+        "unique_messages": len(values),
+    }
 
 
 for line in sys.stdin:
@@ -51,7 +66,10 @@ for line in sys.stdin:
         reply(message)  # This task needs none, but `gossiper test` and `play` send one.
     elif body["type"] == "read":
         reply(message, messages=values)
+    elif body["type"] == "gossip_stats":
+        reply(message, **statistics())
     elif body["type"] == "broadcast":
+        stats["broadcasts"] += 1
         reply(message)
         learn(body["message"], src, hops=0)
     elif body["type"] == "gossip":

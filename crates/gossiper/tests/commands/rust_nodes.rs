@@ -56,6 +56,17 @@ fn the_solutions_print_the_eight_samples_byte_for_byte() {
 }
 
 #[test]
+fn the_statistics_of_fanout_count_a_repeated_broadcast_but_only_one_push() {
+    let ask = json!({"type": "gossip_stats", "msg_id": 1});
+    let broadcast = json!({"type": "broadcast", "message": 7});
+    let replies = replies("fanout", "c1", &[ask.clone(), broadcast.clone(), broadcast, ask]);
+    let names =
+        ["broadcasts_received", "gossip_messages_sent", "messages_per_op", "unique_messages"];
+    let counts = |reply: &Value| names.map(|name| reply[name].as_f64().unwrap());
+    assert_eq!(Vec::from_iter(replies.iter().map(counts)), [[0.0; 4], [2.0, 1.0, 0.5, 1.0]]);
+}
+
+#[test]
 fn a_line_that_is_no_message_gets_a_note() {
     let read = r#"{"src":"c1","dest":"n1","body":{"type":"read","msg_id":1}}"#;
     let junk: &[u8] =

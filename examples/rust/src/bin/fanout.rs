@@ -9,8 +9,8 @@
 use gossip::{Network, Node, Sender, Value, Values};
 use serde::{Deserialize, Serialize};
 
-/// The number of peers that get each new value. A larger K misses fewer nodes, and costs up to
-/// K × N messages per value.
+/// The number of peers that get each new value, unless an argument names another number. A larger
+/// K misses fewer nodes, and costs up to K × N messages per value.
 const K: usize = 2;
 
 #[derive(Serialize, Deserialize)]
@@ -25,6 +25,8 @@ enum Message {
         #[serde(default)]
         hops: u32,
     },
+    /// A client asks what the gossip has cost so far.
+    GossipStats,
     /// A client asks for all values.
     Read,
     /// This task needs no topology, but `gossiper test` and `gossiper play` send one.
@@ -35,13 +37,27 @@ enum Message {
 #[serde(tag = "type", rename_all = "snake_case")]
 enum Reply {
     BroadcastOk,
+    GossipStatsOk(Statistics),
     ReadOk { messages: Vec<Value> },
     TopologyOk,
 }
 
+/// These are the names that `gossiper node` uses. The task leaves them open.
+#[derive(Serialize)]
+struct Statistics {
+    broadcasts_received: usize,
+    gossip_messages_sent: usize,
+    messages_per_op: f64,
+    unique_messages: usize,
+}
+
 #[derive(Default)]
 struct Fanout {
+    k: usize,
     values: Values,
+    /// The broadcasts of clients, including those that repeat a known value.
+    broadcasts: usize,
+    pushes: usize,
 }
 
 impl Node for Fanout {
@@ -50,12 +66,14 @@ impl Node for Fanout {
     fn handle(&mut self, net: &Network, from: &Sender, message: Message) {
         match message {
             Message::Broadcast { message: value } => {
+                self.broadcasts += 1;
                 net.reply(from, Reply::BroadcastOk);
                 self.learn(net, &value, &from.name, 0);
             }
             Message::Gossip { message: value, hops } => {
                 self.learn(net, &value, &from.name, hops.saturating_add(1));
             }
+            Message::GossipStats => net.reply(from, Reply::GossipStatsOk(self.statistics())),
             Message::Read => net.reply(from, Reply::ReadOk { messages: self.values.to_vec() }),
             Message::Topology => net.reply(from, Reply::TopologyOk),
         }
@@ -73,12 +91,28 @@ impl Fanout {
             net.peers.iter().filter(|peer| *peer != source).collect();
         // Each value gets a new choice. With fixed peers, every value would miss the same nodes.
         fastrand::shuffle(&mut candidates);
-        for peer in candidates.into_iter().take(K) {
+        for peer in candidates.into_iter().take(self.k) {
             net.send(peer, Message::Gossip { message: value.clone(), hops });
+            self.pushes += 1;
+        }
+    }
+
+    fn statistics(&self) -> Statistics {
+        Statistics {
+            broadcasts_received: self.broadcasts,
+            gossip_messages_sent: self.pushes,
+            messages_per_op: match self.broadcasts {
+                0 => 0.0,
+                broadcasts => self.pushes as f64 / broadcasts as f64,
+            },
+            unique_messages: self.values.len(),
         }
     }
 }
 
-fn main() {
-    gossip::run(Fanout::default());
+/// The argument is K. Try `gossiper compare src/bin/fanout.rs --arg 2,3,4`.
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let k = std::env::args().nth(1).map_or(Ok(K), |text| text.parse())?;
+    gossip::run(Fanout { k, ..Fanout::default() });
+    Ok(())
 }
