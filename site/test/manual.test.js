@@ -75,9 +75,9 @@ describe("the built manual", () => {
   });
 
   test("each task's section leads to its tab in the workbench", () => {
-    for (const page of ["start", "four-tasks"]) {
+    for (const [at, page] of ["fanout", "rounds", "tree", "hybrid"].entries()) {
       const links = valuesOf("href", readText(site, `manual/learn/${page}.html`)).filter((it) => it.includes("#task="));
-      assert.deepEqual(links, TASKS.map((task) => `../../index.html#task=${task}`));
+      assert.deepEqual(links, [`../../index.html#task=${TASKS[at]}`]);
     }
   });
 
@@ -130,8 +130,8 @@ describe("the manual in a browser", () => {
     await open("");
     assert.deepEqual(await page.$$eval("#chapters p", (all) => all.map((it) => it.textContent)), ["Learn gossip", "Use the daemon", "Change gossiper"]);
     await follow("[rel=next]");
-    assert.equal(page.url(), `${host.url}manual/learn/start.html`);
-    await follow("#chapters a[href='four-tasks.html']");
+    assert.equal(page.url(), `${host.url}manual/learn/why-gossip.html`);
+    await follow("#chapters a[href='mechanisms.html']");
     assert.equal(await reader.text("#chapters [aria-current]"), await reader.text("h1"));
   });
 

@@ -7,7 +7,7 @@ import { bundle, PLAY } from "./bundle.js";
 import { buildManual } from "./manual.js";
 import { compressed, gate, intro, library, licenses, sha256, workbench } from "./parts.js";
 import { PUBLIC, PYODIDE, readText, ROOT, SITE } from "./paths.js";
-import { stepsIn } from "./steps.js";
+import { allSteps } from "./steps.js";
 import { withOnlyExports } from "./wasm.js";
 
 const stageScript = await bundle("stage/main.js");
@@ -69,7 +69,7 @@ const files = {
   sandbox: add("sandbox.html", await sandboxPage()),
   stage: add("stage.html", await stagePage()),
 };
-const steps = stepsIn(readText(ROOT, "docs/learn/start.md"));
+const steps = allSteps();
 site.set("licenses.txt", await licenses());
 site.set("index.html", filled(readText(SITE, "src/page/index.html"), {
   "{{policy}}": POLICY,

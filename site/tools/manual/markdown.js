@@ -4,12 +4,13 @@ import { posix } from "node:path";
 import GithubSlugger from "github-slugger";
 import highlighter from "highlight.js";
 import MarkdownIt from "markdown-it";
+import { LESSONS } from "../steps.js";
 import { between, WORKBENCH } from "./addresses.js";
 
 /** @import { Token } from "markdown-it" */
 
-/** In the pages for learners, such a heading gets a link to the task's tab in the workbench. */
-const TASK_HEADING = /^\d-(fanout|rounds|failure|hybrid)$/;
+/** In each lesson, the heading of the steps gets a link to the task's tab in the workbench. */
+const TASK_HEADINGS = new Map(Object.entries(LESSONS).map(([task, page]) => [`${page}.html#the-steps`, task]));
 /** Code of this length fits into a line on a phone. */
 const UNBROKEN_CHARACTERS = 24;
 /** @type {Record<string, string>} */
@@ -57,7 +58,7 @@ markdown.core.ruler.push("addresses", ({ tokens, env }) => {
 const { rules } = markdown.renderer;
 rules.heading_close = (tokens, at, _options, { address }) => {
   const id = markdown.utils.escapeHtml(tokens[at - 2].attrGet("id") ?? "");
-  const task = address.startsWith("learn/") && TASK_HEADING.exec(id)?.[1];
+  const task = TASK_HEADINGS.get(`${address}#${id}`);
   const anchor = `<a class="anchor" href="#${id}" aria-label="Link to this section"></a></${tokens[at].tag}>\n`;
   return task ? `${anchor}<p><a class="task" href="${between(address, WORKBENCH)}#task=${task}">Open this task in the workbench</a></p>\n` : anchor;
 };

@@ -50,10 +50,11 @@ fn play(python: &str, session: &str) {
 }
 
 #[test]
-fn the_page_on_the_four_tasks_shows_what_its_experiments_print() {
+fn the_lessons_show_what_their_experiments_print() {
     let Some(python) = python() else { return };
-    let sessions = sessions("docs/learn/four-tasks.md");
-    for task in ["fanout", "rounds", "failure", "hybrid"] {
+    let lessons = ["why-gossip", "fanout", "rounds", "tree", "hybrid"];
+    let sessions = lessons.map(|it| sessions(&format!("docs/learn/{it}.md"))).concat();
+    for task in ["everyone", "fanout", "rounds", "failure", "hybrid"] {
         assert!(sessions.iter().any(|it| it.starts_with(&format!("play examples/{task}.py"))));
     }
     each(&sessions, |session| play(&python, session));

@@ -1,57 +1,113 @@
-//! Follows docs/learn/start.md: edits the starter as a reader would, and runs the page's checks.
+//! Follows docs/learn/start.md and the lessons: edits the starter as a reader would, and runs the
+//! pages' checks.
 
 use std::fs;
+use std::process::Command;
 
 use super::{Folder, TASKS, each, gossiper_in, python, root};
 
-/// The parts of the starter that a task's Python blocks replace, in their order. Each pair has the
-/// beginning of a part, and the text that follows the part.
-const REPLACED: [(&str, &str); 2] = [
-    ("    elif body[\"type\"] == \"broadcast\"", "    elif \"in_reply_to\" not in body"),
-    ("def tick()", "def timer()"),
+/// The instructions that may precede a block of Python. Each comes with the beginning of the
+/// part of the starter that the block replaces, and with the text that follows that part.
+const EDITS: [(&str, &str, &str); 3] = [
+    (
+        "replace the branch for `broadcast`:",
+        "    elif body[\"type\"] == \"broadcast\"",
+        "    elif \"in_reply_to\" not in body",
+    ),
+    ("replace `tick()`:", "def tick()", "def timer()"),
+    ("add this above `tick()`:", "def tick()", "def tick()"),
 ];
 
-fn blocks<'a>(section: &'a str, language: &'a str) -> impl Iterator<Item = &'a str> {
-    let fenced = section.split("```").skip(1).step_by(2);
-    fenced.filter_map(move |block| block.strip_prefix(language)?.strip_prefix('\n'))
+fn read(path: &str) -> String {
+    fs::read_to_string(root().join(path)).unwrap()
 }
 
-fn solution(starter: &str, section: &str) -> String {
-    let mut program = starter.to_owned();
-    if section.contains("Add `import random`") {
+fn lesson(task: &str) -> String {
+    read(&format!("docs/learn/{}.md", if task == "failure" { "tree" } else { task }))
+}
+
+/// A page's blocks in one language, each with the text before it. There must be at least one.
+fn blocks<'a>(page: &'a str, language: &str) -> Vec<(&'a str, &'a str)> {
+    let pairs = page.split("```").zip(page.split("```").skip(1)).step_by(2);
+    let blocks: Vec<_> = pairs
+        .filter_map(|(text, block)| Some((text, block.strip_prefix(language)?.strip_prefix('\n')?)))
+        .collect();
+    assert!(!blocks.is_empty(), "no block of {language} in {page}");
+    blocks
+}
+
+fn solution(lesson: &str) -> String {
+    let mut program = read("examples/starter.py");
+    if lesson.contains("Add `import random`") {
         program = program.replace("import sys", "import random\nimport sys");
     }
-    for (block, (from, to)) in blocks(section, "python").zip(REPLACED) {
+    for (text, block) in blocks(lesson, "python") {
+        let text = text.trim_end().to_lowercase();
+        let (_, from, to) = EDITS.iter().find(|it| text.ends_with(it.0)).expect(&text);
         program.replace_range(program.find(from).unwrap()..program.find(to).unwrap(), block);
     }
     program
 }
 
+/// Runs a command in a folder that has the program as `main.py`.
+fn run(program: &str, args: &[&str], script: &str) -> (Option<i32>, String) {
+    let folder = Folder::new();
+    folder.write("main.py", program);
+    gossiper_in(&folder.0, args, script)
+}
+
 #[test]
-fn the_page_leads_from_the_starter_to_four_passes() {
+fn the_starter_fails_as_the_setup_shows() {
     let Some(_) = python() else { return };
-    let page = fs::read_to_string(root().join("docs/learn/start.md")).unwrap();
-    let starter = fs::read_to_string(root().join("examples/starter.py")).unwrap();
+    let (code, text) =
+        run(&read("examples/starter.py"), &["check", "main.py", "--task=fanout"], "");
+    assert_eq!(code, Some(1), "{text}");
+    // Another Python may shrink the scenario to other nodes and times.
+    let plain = |line: &str| line.replace(|it: char| it.is_ascii_digit(), "").trim().to_owned();
+    for line in blocks(&read("docs/learn/start.md"), "text")[0].1.lines() {
+        assert!(text.lines().any(|it| plain(it) == plain(line)), "{line}: {text}");
+    }
+}
+
+#[test]
+fn the_lessons_lead_from_the_starter_to_four_passes() {
+    let Some(_) = python() else { return };
     each(&TASKS, |task| {
-        let (folder, file) = (Folder::new(), format!("{task}.py"));
+        let lesson = lesson(task);
         let commands =
-            format!("cp examples/starter.py {file}\ngossiper check {file} --task {task}");
-        let section = page.split("\n## ").find(|it| it.contains(&commands)).expect(&commands);
-        let check = |program: &str| {
-            folder.write(&file, program);
-            gossiper_in(&folder.0, &["check", &file, "--task", task, "--strict"], "")
-        };
-        for failure in blocks(section, "text") {
-            let (code, text) = check(&starter);
-            assert_eq!(code, Some(1), "{text}");
-            // Another Python may shrink the scenario to other nodes and times.
-            let plain =
-                |line: &str| line.replace(|it: char| it.is_ascii_digit(), "").trim().to_owned();
-            for line in failure.lines() {
-                assert!(text.lines().any(|it| plain(it) == plain(line)), "{line}: {text}");
-            }
-        }
-        let (code, text) = check(&solution(&starter, section));
+            format!("cp examples/starter.py {task}.py\ngossiper check {task}.py --task {task}");
+        assert!(lesson.contains(&commands), "{commands}");
+        let args = ["check", "main.py", "--task", task, "--strict"];
+        let (code, text) = run(&solution(&lesson), &args, "");
         assert_eq!(code, Some(0), "{text}");
     });
+}
+
+#[test]
+fn the_solution_of_the_first_lesson_keeps_statistics() {
+    let Some(_) = python() else { return };
+    let script = "n1 broadcast 7\nsleep 1s\nn1 gossip_stats\n";
+    let (_, text) = run(&solution(&lesson("fanout")), &["play", "main.py", "--virtual"], script);
+    let counts = "broadcasts_received=1 gossip_messages_sent=2 unique_messages=1";
+    assert!(text.contains(counts), "{text}");
+}
+
+/// `rust.rs` checks those programs against their tasks.
+#[test]
+fn the_lessons_quote_their_rust_from_the_example_programs() {
+    let unindented = |code: &str| Vec::from_iter(code.lines().map(str::trim)).join("\n");
+    for task in TASKS {
+        let program = unindented(&read(&format!("examples/rust/src/bin/{task}.rs")));
+        for method in blocks(&lesson(task), "rust").iter().flat_map(|it| it.1.split("\n\n")) {
+            assert!(program.contains(&unindented(method)), "{task}.rs lacks:\n{method}");
+        }
+    }
+}
+
+#[test]
+fn the_figures_show_the_recorded_results_of_the_lessons_commands() {
+    let Some(python) = python() else { return };
+    let script = root().join("bench/lessons/figures.py");
+    let output = Command::new(python).arg("-B").arg(script).arg("--check").output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
