@@ -21,13 +21,15 @@ pub(super) struct Problem {
     pub(super) rows: Vec<String>,
     /// A clause for each difference.
     pub(super) findings: Vec<String>,
+    /// The field of the body that has the first difference, unless the whole message has the wrong type.
+    pub(super) field: Option<String>,
     /// Whether the expected line might still have come.
     pub(super) may_be_slow: bool,
 }
 
 impl Problem {
     pub(super) fn new(rows: Vec<String>, findings: Vec<String>) -> Self {
-        Self { rows, findings, may_be_slow: false }
+        Self { rows, findings, ..Self::default() }
     }
 
     pub(super) fn lines(&self) -> Vec<String> {
@@ -73,6 +75,7 @@ impl Expected {
                     *variables = bound;
                     return Ok(());
                 }
+                report.field = differences[0].field().filter(|&it| it != "type").map(str::to_owned);
                 report.findings.extend(shown(&differences));
             }
             Err(problem) => report.findings.push(problem),

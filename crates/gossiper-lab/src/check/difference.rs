@@ -16,6 +16,13 @@ pub(super) struct Difference {
     got: String,
 }
 
+impl Difference {
+    /// The field of a message's body that differs, such as `messages` for the path `body.messages[2]`.
+    pub(super) fn field(&self) -> Option<&str> {
+        self.path.strip_prefix("body.")?.split(['.', '[']).next()
+    }
+}
+
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path = if self.path.is_empty() { "the line" } else { &self.path };

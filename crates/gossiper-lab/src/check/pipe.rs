@@ -100,7 +100,7 @@ pub(super) fn run(
             }
         }
         if [LOST, OUT_OF_ORDER].contains(&cause) {
-            problem.findings.clear();
+            problem = Problem::new(problem.rows, Vec::new());
         }
         sent.truncate(place + 1);
         let record = Record { problem, transcript, sent, wrong, ..Record::of(&mut process) };

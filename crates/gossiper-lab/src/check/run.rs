@@ -229,10 +229,12 @@ impl Session<'_> {
         }
         let is_flawed = flaw.is_some();
         let result = match flaw {
-            Some(flaw) => Err(Problem::new(
-                vec![format!("printed   {}", cut(&String::from_utf8_lossy(line)))],
-                vec![flaw],
-            )),
+            Some(flaw) => {
+                let rows = vec![format!("printed   {}", cut(&String::from_utf8_lossy(line)))];
+                let compared = expected.check(line, false, &mut self.variables.clone());
+                let field = compared.err().and_then(|it| it.field);
+                Err(Problem { field, ..Problem::new(rows, vec![flaw]) })
+            }
             None if self.case.strict => {
                 let line = strict::with_list(line);
                 expected.check(&line, self.options.bytes, &mut self.variables)
@@ -326,7 +328,7 @@ impl Session<'_> {
         // Only a node that is still running, and hasn't crashed, may be slow.
         let may_be_slow =
             complaint == "the node doesn't answer" && self.process.stderr().traceback().is_none();
-        Err(Problem { rows, findings: vec![problem], may_be_slow })
+        Err(Problem { rows, findings: vec![problem], field: None, may_be_slow })
     }
 
     /// Whether the case has failed at one of the optional requests, which the node doesn't know.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::clock::Timekeeper;
-use super::code::focus::{Focus, Viewer, named_field, place};
+use super::code::focus::{Focus, Viewer, place};
 use super::code::threads::Owed;
 use super::code::{crash, excerpts};
 use super::diagnostic::body::{self, NAME_CHARS_MAX, clip, is_id};
@@ -150,9 +150,7 @@ fn foci<'a>(viewer: &Viewer<'a>, record: &Record, printed: &[Vec<u8>]) -> Vec<Fo
         .find(|it| json(it) == wrong)
         .or_else(|| printed.iter().rfind(|it| json(it)["body"]["type"] == wrong["body"]["type"]));
     let mut answer = same.and_then(|it| viewer.sent(seen.origin(it)?, json(it) == wrong));
-    let finding =
-        record.problem.findings.first().map_or("", |it| it.split(':').next().unwrap_or(it));
-    answer.iter_mut().for_each(|it| it.field = named_field(finding, &wrong["body"]));
+    answer.iter_mut().for_each(|it| it.field.clone_from(&record.problem.field));
     // A wrong answer may report what an earlier input has stored.
     let has_value = |line: &&Vec<u8>| {
         ["message", "messages"].iter().any(|it| json(line)["body"].get(it).is_some())

@@ -26,7 +26,7 @@ use crate::lines::{self, flaw};
 use crate::recording::{Event as Recorded, Head, Recording, named};
 use crate::testbed::{Error, Host, HostError, Output, Program, Wire};
 use crate::traceback::Detector;
-use crate::verdict::{Misconducts, What};
+use crate::verdict::{Misconduct, Misconducts, What};
 
 /// The longest time that [`Cluster::turn`] waits.
 const TURN: Duration = Duration::from_millis(20);
@@ -55,8 +55,8 @@ pub struct Cluster {
     tape: Tape,
     requests: u64,
     misconducts: Misconducts,
-    /// Sentences about mistakes that haven't been taken yet.
-    mistakes: Vec<String>,
+    /// The mistakes that haven't been taken yet.
+    mistakes: Vec<Misconduct>,
     happened: Vec<Event>,
 }
 
@@ -253,6 +253,11 @@ impl Cluster {
     /// The nodes' mistakes since the last call, as sentences. They follow the rules of `gossiper
     /// test`. A mistake that was reported before isn't repeated.
     pub fn take_mistakes(&mut self) -> Vec<String> {
+        self.take_misconducts().iter().map(ToString::to_string).collect()
+    }
+
+    /// Like [`Self::take_mistakes`], but returns the mistakes as values.
+    pub fn take_misconducts(&mut self) -> Vec<Misconduct> {
         std::mem::take(&mut self.mistakes)
     }
 
@@ -275,7 +280,7 @@ impl Cluster {
 
     fn note(&mut self, node: usize, what: What) {
         let first = self.misconducts.note(&self.config.nodes[node], what);
-        self.mistakes.extend(first.map(ToString::to_string));
+        self.mistakes.extend(first.cloned());
     }
 
     /// Waits a moment for something to happen, and returns all events since the last call.

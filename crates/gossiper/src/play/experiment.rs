@@ -1,4 +1,4 @@
-//! The experiments of the four tasks, after `docs/learn/four-tasks.md`.
+//! The experiments of the four tasks, after their lessons in `docs/learn`.
 
 /// A script with captions. It runs on any program, so a caption says what to look for, and not what
 /// the nodes do.

@@ -134,11 +134,11 @@ impl Run {
         if self.probes.is_stopped() {
             problems.push(super::remarks::READS_CAUSE_MESSAGES.to_owned());
         }
-        let is_cut = self.cut.is_some();
+        let cut = self.cut_reason();
         let (results, files) = self.finish(About { lateness_ms, ..About::default() });
-        if is_cut {
+        if let Some((_, cut)) = cut {
             // A traceback or a mistake that explains the end comes before the sentence about it.
-            let end = results.reasons.iter().position(|reason| reason.starts_with("The run "));
+            let end = results.reasons.iter().position(|reason| *reason == cut);
             return Err(results.reasons[..=end.unwrap_or(0)].join("\n"));
         }
         let values = files.values().iter().map(|line| ValueSpread {

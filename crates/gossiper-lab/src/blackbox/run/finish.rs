@@ -133,21 +133,25 @@ impl Run {
         (results, files)
     }
 
-    fn tell_cut(&self, judgement: &mut Judgement) {
-        let Some(cut) = &self.cut else { return };
+    /// The verdict and the reason that an early end adds to the results.
+    pub(super) fn cut_reason(&self) -> Option<(Verdict, String)> {
         let when = match self.phases.main {
             None => "during the set-up".to_owned(),
             Some(_) => format!("after {:.1} s", ms(self.since_start(self.now).0) / 1000.0),
         };
+        Some(match self.cut.as_ref()? {
+            Cut::Interrupted => (Verdict::Unknown, format!("The run was interrupted {when}.")),
+            Cut::Crashed(cause) => (Verdict::Invalid, format!("The run ended {when}: {cause}")),
+            Cut::Stopped(cause) => (Verdict::Invalid, format!("The run ended {when}: {cause}")),
+        })
+    }
+
+    fn tell_cut(&self, judgement: &mut Judgement) {
+        let Some((verdict, reason)) = self.cut_reason() else { return };
         // One sentence about a node's end is enough: the one with its last lines of stderr.
         let crashes = self.misconducts.list().iter().filter(|case| case.is_crash());
         let crashes: Vec<String> = crashes.map(ToString::to_string).collect();
         judgement.reasons.retain(|reason| !crashes.contains(reason));
-        let (verdict, reason) = match cut {
-            Cut::Interrupted => (Verdict::Unknown, format!("The run was interrupted {when}.")),
-            Cut::Crashed(cause) => (Verdict::Invalid, format!("The run ended {when}: {cause}")),
-            Cut::Stopped(cause) => (Verdict::Invalid, format!("The run ended {when}: {cause}")),
-        };
         if judgement.verdict != Verdict::Invalid {
             judgement.verdict = verdict;
         }

@@ -113,13 +113,6 @@ impl Focus<'_> {
     }
 }
 
-/// The last field of a message's body that a sentence names, apart from those that every message has.
-pub(in crate::check) fn named_field(sentence: &str, body: &serde_json::Value) -> Option<String> {
-    let mut words = sentence.split(|it: char| !it.is_alphanumeric() && it != '_');
-    let is_field = |it: &&str| body.get(it).is_some() && !["type", "message", "value"].contains(it);
-    words.rfind(is_field).map(str::to_owned)
-}
-
 pub(in crate::check) fn place(line: Option<&SourceLine>) -> Place {
     Place { file: line.map(|it| clip(&it.file, 120)), line: line.map(|it| it.number) }
 }

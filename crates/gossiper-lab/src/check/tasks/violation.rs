@@ -74,6 +74,8 @@ pub(super) struct Violation {
     pub(super) leads: Vec<Lead>,
     /// The messages that show it, in the order of the trace.
     pub(super) messages: Vec<Id>,
+    /// The field whose value is wrong. An excerpt then follows the code that computes this field.
+    pub(super) field: Option<&'static str>,
     /// Sentences that follow the messages.
     pub(super) notes: Vec<String>,
     /// How long the checker has waited for a missing message.
@@ -94,6 +96,7 @@ impl Violation {
             text,
             leads: Vec::new(),
             messages,
+            field: None,
             notes: Vec::new(),
             waited: None,
             lacks_reply: false,
@@ -104,6 +107,10 @@ impl Violation {
     pub(super) fn see(mut self, leads: impl IntoIterator<Item = Lead>) -> Self {
         self.leads.extend(leads);
         self
+    }
+
+    pub(super) fn about(self, field: &'static str) -> Self {
+        Self { field: Some(field), ..self }
     }
 
     pub(super) fn note(mut self, sentence: impl Into<String>) -> Self {

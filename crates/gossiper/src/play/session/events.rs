@@ -9,6 +9,7 @@ use gossiper_lab::dialect::{Route, Seen, listed, notation};
 use gossiper_lab::process::Event;
 use gossiper_lab::recording::{Cause, Event as Recorded};
 use gossiper_lab::testbed::Error;
+use gossiper_lab::verdict::What;
 use serde_json::value::RawValue;
 
 use super::goal::Goal;
@@ -72,8 +73,9 @@ impl Session<'_> {
             failures.extend(self.on_event(event).err());
         }
         self.tell_tracebacks(false);
-        for mut text in self.cluster.take_mistakes() {
-            if text.contains("sent a message to n0, which") {
+        for mistake in self.cluster.take_misconducts() {
+            let mut text = mistake.to_string();
+            if matches!(mistake.what(), What::ToNobody { dest } if dest == "n0") {
                 let nodes = self.names.range().with_n0();
                 text += &format!(
                     " For Maelstrom's names, type `nodes {nodes}`, or give --nodes {nodes}."

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::check::code::focus::{Focus, Viewer, named_field};
+use crate::check::code::focus::{Focus, Viewer};
 use crate::check::code::threads::Owed;
 use crate::check::code::{excerpts, relevance};
 use crate::check::tasks::message::{Id, Message, Node};
@@ -58,7 +58,7 @@ fn candidates<'a>(trace: &'a Trace, violation: &Violation) -> (Vec<Focus<'a>>, V
     // Inputs of one type have the same handler.
     let mut kinds = BTreeSet::new();
     leads.retain(|it| !matches!(*it, Lead::Handled(id) if !kinds.insert(trace[id].kind())));
-    let mut foci: Vec<_> = leads.iter().flat_map(|&it| foci(trace, it, &violation.text)).collect();
+    let mut foci: Vec<_> = leads.iter().flat_map(|&it| foci(trace, it, violation.field)).collect();
     let mut sentences = Vec::new();
     for &lead in &leads {
         let Lead::Threads(node) = lead else { continue };
@@ -91,7 +91,7 @@ fn sending<'a>(trace: &'a Trace, message: &Message) -> Option<&'a Span> {
     trace.code.nodes.get(&message.from.node()?)?.span(trace.code.origins.get(&message.id)?.span)
 }
 
-fn foci<'a>(trace: &'a Trace, lead: Lead, sentence: &str) -> Vec<Focus<'a>> {
+fn foci<'a>(trace: &'a Trace, lead: Lead, field: Option<&str>) -> Vec<Focus<'a>> {
     let Some(viewer) = lead.node(trace).and_then(|it| viewer(trace, it)) else { return Vec::new() };
     let (seen, code) = (viewer.seen, &trace.code);
     let ran = |span| viewer.ran(span);
@@ -100,7 +100,8 @@ fn foci<'a>(trace: &'a Trace, lead: Lead, sentence: &str) -> Vec<Focus<'a>> {
         Lead::Sent(id) | Lead::Wrong(id) => {
             let mut focus =
                 code.origins.get(&id).and_then(|it| viewer.sent(it, lead == Lead::Wrong(id)));
-            focus.iter_mut().for_each(|it| it.field = named_field(sentence, &trace[id].fields));
+            let field = field.filter(|it| trace[id].fields.get(it).is_some());
+            focus.iter_mut().for_each(|it| it.field = field.map(str::to_owned));
             focus
         }
         Lead::Handled(id) => handling(trace, &trace[id]).map(ran),

@@ -146,7 +146,7 @@ impl<'a> Claim<'a> {
     fn wrong(&self, truth: String, shown: impl Iterator<Item = &'a Message>) -> Violation {
         let verb = if self.span == Span::SinceStart { "is" } else { "add up to" };
         let text = format!("{truth}, but its `{}` {verb} {}", self.field, self.count);
-        Violation::new(text, [self.answer].into_iter().chain(self.last_change).chain(shown))
+        Violation::new(text, [self.answer].into_iter().chain(self.last_change).chain(shown)).about(self.field)
     }
 }
 
@@ -170,7 +170,7 @@ fn claims<'a>(
 fn own_finds<'a>(
     trace: &'a Trace,
     ledger: &'a Ledger<'a>,
-    field: &str,
+    field: &'static str,
     due: impl Fn(&Poll<'a>) -> usize,
 ) -> Judged {
     // A slow timer may fire together with one of the requests.
@@ -178,7 +178,7 @@ fn own_finds<'a>(
     for poll in Poll::all(trace, ledger) {
         if count(poll.answer, field)? < due(&poll) {
             let text = format!("`{field}` leaves out what `check_acks` has found");
-            strikes.add(|| Violation::new(text, [poll.answer]))?;
+            strikes.add(|| Violation::new(text, [poll.answer]).about(field))?;
         }
     }
     Ok(())
@@ -399,6 +399,7 @@ fn pending(
                         let shown = awaited().map(|it| it.push).chain(recent.flatten());
                         let missing = awaited().next().filter(|_| pending < low);
                         Violation::new(text, [answer].into_iter().chain(shown))
+                            .about("pending")
                             .see(pending_leads(trace, ledger, answer, missing))
                     })?;
                 }

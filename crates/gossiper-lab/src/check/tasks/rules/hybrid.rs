@@ -134,7 +134,7 @@ fn gossip_hops(trace: &Trace, findings: &mut Findings) -> Judged {
             if count(answer, "hops")? == 0 {
                 let text = format!("{value} came to {node} from a peer, but its `hops` is 0");
                 let arrivals = trace.all(&trace.logs[&node].values[&value].arrivals);
-                return Err(Violation::new(text, arrivals.take(1).chain([answer])));
+                return Err(Violation::new(text, arrivals.take(1).chain([answer])).about("hops"));
             }
         }
     }
@@ -183,7 +183,7 @@ fn delivery_info(trace: &Trace, findings: &mut Findings) -> Judged {
                     "{value} first reached {node} by {path}, so `delivered_via` must be \"{path}\" for good"
                 );
                 let shown = arrival.into_iter().chain(later()).chain([answer]);
-                return Err(Violation::new(text, shown).see(handlers()).see([Lead::wrong(answer)]));
+                return Err(Violation::new(text, shown).about("delivered_via").see(handlers()).see([Lead::wrong(answer)]));
             } else if *path == "tree"
                 && let Some(least) = due.first()
                 && let hops = count(answer, "hops")?
@@ -197,7 +197,7 @@ fn delivery_info(trace: &Trace, findings: &mut Findings) -> Judged {
                     text,
                     [answer].into_iter().chain(trace.route(known, value)),
                 )
-                .see(handlers())
+.about("hops").see(handlers())
                 .see(arrival.map(Lead::sent))
                 .see([Lead::wrong(answer)]));
             } else {
@@ -249,7 +249,7 @@ fn stats(trace: &Trace, findings: &mut Findings) -> Judged {
                     "`total` must be the sum of both kinds of delivery".into(),
                     [answer],
                 )
-                .see(leads()));
+.about("total").see(leads()));
             }
             // Encoded gossip shows only in a later `read`.
             let is_complete = trace.barrier_after(answer.sent, 1).is_some();
@@ -267,7 +267,7 @@ fn stats(trace: &Trace, findings: &mut Findings) -> Judged {
                     });
                     let copies = copies.filter(|it| it.arrived() < answer.sent);
                     return Err(
-                        Violation::new(text, [answer].into_iter().chain(copies)).see(leads())
+                        Violation::new(text, [answer].into_iter().chain(copies)).about(field).see(leads())
                     );
                 }
             }

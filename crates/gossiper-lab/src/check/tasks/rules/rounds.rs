@@ -69,7 +69,7 @@ fn new_count(trace: &Trace, findings: &mut Findings) -> Judged {
                 );
                 let old = sync.values.iter().find(|it| !sync.news.contains(it));
                 let earlier = old.and_then(|it| trace.all(&log.values[it].arrivals).next());
-                return Err(Violation::new(text, earlier.into_iter().chain([sync, answer])));
+                return Err(Violation::new(text, earlier.into_iter().chain([sync, answer])).about("new_count"));
             }
         }
     }
@@ -158,7 +158,7 @@ fn on_request(trace: &Trace, findings: &mut Findings) -> Judged {
                     "{node} has values and {}, and reports {reported} as `peers_contacted`",
                     counted(peers, "peer")
                 );
-                return Err(Violation::new(text, [rounds[0].1, answer]));
+                return Err(Violation::new(text, [rounds[0].1, answer]).about("peers_contacted"));
             }
             let known = log.listed_while(|it| it < request.sent);
             let is_round = |it: &&Message| it.sent > request.sent && it.covers >= known;
@@ -272,7 +272,7 @@ fn not_empty(trace: &Trace, findings: &mut Findings) -> Judged {
             count(answer, "peers_contacted")?;
             if count(answer, "messages_sent")? > 0 {
                 let text = format!("{node} has no values, so `messages_sent` must be 0");
-                return Err(Violation::new(text, [request, answer]));
+                return Err(Violation::new(text, [request, answer]).about("messages_sent"));
             }
         }
         for burst in bursts(trace, node, rounds.into_iter()) {

@@ -142,10 +142,10 @@ impl Strikes {
 }
 
 /// A field of an answer that must be a count.
-pub(super) fn count(answer: &Message, field: &str) -> Result<usize, Violation> {
+pub(super) fn count(answer: &Message, field: &'static str) -> Result<usize, Violation> {
     let count = answer.fields[field].as_u64().map(|count| count as usize);
     let text = || format!("`{}` needs the field `{field}`, a whole number", answer.kind());
-    count.ok_or_else(|| Violation::new(text(), [answer]))
+    count.ok_or_else(|| Violation::new(text(), [answer]).about(field))
 }
 
 /// A range of counts in a sentence: "3", or "3 to 5".
