@@ -31,6 +31,7 @@ export interface Diagnostic {
 export type Event =
   | { kind: "message"; at: number | null; from: string; to: string; type: string; fields: string; fate: string | null; line: number | null; is_wrong: boolean }
   | { kind: "fault"; at: number | null; text: string }
+  | { kind: "log"; at: number | null; from: string; text: string }
   | { kind: "output"; at: number | null; from: string; text: string; line: number | null };
 
 export interface Excerpt {

@@ -36,6 +36,7 @@ const lineButton = (label, line, onLine) => el("button", { type: "button", class
 function eventRow(event, onLine) {
   const time = el("td", { class: "time" }, event.at === null ? "" : `${Math.round(event.at)} ms`);
   if (event.kind === "fault") return el("tr", { class: "fault" }, time, el("td", { colspan: 3 }, prose(event.text)));
+  if (event.kind === "log") return el("tr", {}, time, el("td", { class: "route" }, `${event.from} logs`), el("td", { colspan: 2 }, event.text));
   const place = el("td", { class: "place" }, event.line ? lineButton(`line ${event.line}`, event.line, onLine) : null);
   if (event.kind === "output") return el("tr", { class: "wrong" }, time, el("td", { class: "route" }, `${event.from} prints`), el("td", {}, event.text), place);
   const body = el("td", {}, el("b", {}, event.type), ` ${event.fields}`, event.fate ? el("em", {}, " ", prose(event.fate)) : null);

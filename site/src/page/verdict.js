@@ -51,12 +51,12 @@ const endless = (reason, line) => ({
 
 /** @param {Diagnostic} diagnostic @returns {Verdict | undefined} */
 function pagesOwnFault(diagnostic) {
-  const { exception, stderr } = diagnostic;
+  const { events, exception, stderr } = diagnostic;
   if (exception?.module) {
     const texts = ["The page runs a single file, with most of Python’s standard library, and without packages. The tasks need no more.", "Correct or remove the import, or check your files with the installed program."];
     return { ...refused(""), title: `This page has no module \`${exception.module}\``, texts, marks: marksOf(diagnostic), line: focusOf(diagnostic) };
   }
-  const errors = [...(exception ? [`${exception.name}: ${exception.message}`] : []), ...(stderr?.lines ?? [])];
+  const errors = [...(exception ? [`${exception.name}: ${exception.message}`] : []), ...(stderr?.lines ?? []), ...events.flatMap((it) => (it.kind === "log" ? [it.text] : []))];
   const own = Object.entries(OWN_ERRORS).find(([text]) => errors.some((it) => it.includes(text)));
   return own && refused(own[1]);
 }

@@ -10,6 +10,7 @@ use super::case::{Case, CaseFile, Outgoing, Step};
 use super::diagnostic::{Diagnostic, Severity};
 use super::files::{Log, RULES, is_chosen};
 use super::json::Json;
+use super::language::Language;
 use super::pattern::Pattern;
 use super::report::{Failure, Outcome, Summary};
 use super::request::Request;
@@ -246,7 +247,7 @@ fn play_samples(
             }
             if search.published.is_some() && !options.bytes {
                 failure.diagnostic.next.rerun = Some(rerun(&case.task, true, check));
-                sample::explain(check.nodes, failure);
+                sample::explain(check.nodes, Language::of(&program.command), failure);
             }
         }
         if search.fails_fast && outcome.error().is_some() {

@@ -8,11 +8,12 @@ use std::time::Instant;
 use super::case::{Case, CaseFile};
 use super::diagnostic::{Diagnostic, text};
 use super::report::{Conclusion, Outcome, Summary};
-use super::results::{Criterion, News, Results, Start};
+use super::results::{Criterion, News, Results, Source, Start};
 use super::standing::{Standing, Standings};
 use super::{Options, Program, run};
 use crate::process::HostError;
 use crate::testbed::Clock;
+use crate::text::counted;
 
 /// Outside of a brief report, the lines below a heading are indented by this much.
 const INDENT: usize = 8;
@@ -53,7 +54,7 @@ pub(super) fn is_chosen(labels: &[&String], options: &Options) -> bool {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Layout {
     /// Whether only the first failure is described, and at the end, where a terminal leaves it in view. Every
-    /// other failure, warning, and note then gets one line.
+    /// other failure, warning, and note then gets one line, and the skipped rules share a line.
     pub is_brief: bool,
     pub has_color: bool,
     /// Whether the cases and rules that pass are only counted.
@@ -73,6 +74,8 @@ pub(super) struct Log<'a> {
     first_failure: Option<(Diagnostic, String)>,
     /// Whether a brief report has left out a description.
     has_omitted: bool,
+    /// The reason for each rule that a brief report has skipped.
+    skipped_rules: Vec<String>,
     results: Results,
     started: Instant,
     /// The file that the last outcome belongs to.
@@ -97,6 +100,7 @@ impl<'a> Log<'a> {
             standings: None,
             first_failure: None,
             has_omitted: false,
+            skipped_rules: Vec::new(),
             results: Results::default(),
             started: Instant::now(),
             heading: None,
@@ -188,6 +192,10 @@ impl<'a> Log<'a> {
             Outcome::Pass { took } => {
                 return self.line(path, &format!("  pass  {title} ({} ms)", took.as_millis()));
             }
+            Outcome::Skip(reason) if self.layout.is_brief && criterion.source != Source::Sample => {
+                self.skipped_rules.push(reason.clone());
+                return Ok(());
+            }
             Outcome::Skip(reason) => return self.line(path, &format!("  skip  {title}: {reason}")),
             Outcome::Fail(failure) => failure,
         };
@@ -266,6 +274,9 @@ impl<'a> Log<'a> {
     pub(super) fn finish(mut self) -> Result<Results, HostError> {
         (self.progress)("");
         self.results.summary.took = self.started.elapsed();
+        if let Some(line) = skipped_line(&self.skipped_rules) {
+            self.line(Path::new(RULES), &line)?;
+        }
         if self.needs_init && self.results.summary.skipped > 0 {
             self.note("The other cases were skipped, because all of them start with `init`.");
         }
@@ -293,6 +304,16 @@ impl<'a> Log<'a> {
         self.out.write_all(end.as_bytes()).and_then(|()| self.out.flush()).map_err(cannot_write)?;
         Ok(self.results)
     }
+}
+
+/// One row for all skipped rules. It has their reason, if they have the same one and the row has room.
+fn skipped_line(reasons: &[String]) -> Option<String> {
+    let (first, rules) = (reasons.first()?, counted(reasons.len(), "rule"));
+    let line = format!("  skip  {rules}: {first}");
+    Some(match reasons.iter().all(|it| it == first) && line.chars().count() <= text::COLUMNS {
+        true => line,
+        false => format!("  skip  {rules}: not reached; --show-all says which, and why"),
+    })
 }
 
 fn cannot_write(error: io::Error) -> HostError {

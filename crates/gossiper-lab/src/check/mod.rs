@@ -1,4 +1,4 @@
-//! Written dialogues, and how a node's answers differ from them.
+//! Checks a node program against written dialogues, and searches for runs that break the rules of a task.
 //!
 //! A [`CaseFile`] contains cases. [`run()`] plays each of them to a fresh process of a [`Program`],
 //! which may be any node in any language, and returns an [`Outcome`]. [`run_files`] plays whole
@@ -24,6 +24,7 @@ mod dialogue;
 mod difference;
 mod files;
 mod json;
+mod language;
 mod pattern;
 mod pipe;
 mod record;

@@ -9,6 +9,7 @@ use super::compare::{Problem, cut};
 use super::diagnostic::{Diagnostic, Severity};
 use super::dialogue::{Dialogue, EXIT_GRACE, Printed};
 use super::difference::Pairing;
+use super::language::Language;
 use super::pattern::Variables;
 use super::record::{Entry, Record};
 use super::report::{Complaint, Failure, Outcome};
@@ -24,11 +25,6 @@ const UNREAD_LINES_SHOWN: usize = 3;
 const UNREAD_GRACE: Duration = Duration::from_millis(20);
 /// In a built-in case, a node that prints this many lines before an answer floods its output.
 const SKIPPED_MAX: usize = 20_000;
-
-const NOT_FLUSHED: &str = "it prints its answers only when its buffer is full or its input ends: flush \
-                           stdout after each line, in Python with print(line, flush=True)";
-const READS_ALL: &str = "it answers only when its input ends: handle each line as you read it, in \
-                         Python with `for line in sys.stdin` instead of readlines() or read()";
 
 /// Plays a case to a fresh process, which has ended when this returns. Fails if the program can't
 /// be started.
@@ -311,11 +307,13 @@ impl Session<'_> {
             }
             // The process only waits for the end of its input.
             Err(silence) if silence.has_twin_printed && !self.has_printed => {
+                let language = Language::of(&self.program.command);
                 match silence.is_buffered(&mut self.process, &self.sent) {
-                    true => (NOT_FLUSHED.into(), "the node doesn't flush its answer to"),
-                    false => {
-                        (READS_ALL.into(), "the node reads all of its input before it answers")
-                    }
+                    true => (language.on_missing_flush(), "the node doesn't flush its answer to"),
+                    false => (
+                        language.on_reading_all(),
+                        "the node reads all of its input before it answers",
+                    ),
                 }
             }
             Ok(Printed::Nothing) | Err(_) => ("nothing came".into(), "the node doesn't answer"),

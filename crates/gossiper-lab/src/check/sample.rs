@@ -10,12 +10,12 @@ use super::clock::Timekeeper;
 use super::code::focus::{Focus, Viewer, place};
 use super::code::threads::Owed;
 use super::code::{crash, excerpts};
-use super::diagnostic::body::{self, NAME_CHARS_MAX, clip, is_id};
+use super::diagnostic::body::{self, NAME_CHARS_MAX, OUTPUT_CHARS_MAX, clip, is_id};
 use super::diagnostic::{Diagnostic, Event, Topic, sentence};
+use super::language::Language;
 use super::record::{Entry, Record};
 use super::report::Failure;
 use super::request::{Request, is_message};
-use crate::lines::flaw;
 use crate::testbed::observations::{Digest, Observations, SpanId};
 use crate::testbed::{Error, Host, Output, Program};
 
@@ -24,7 +24,8 @@ const PAUSE: Duration = Duration::from_millis(25);
 /// The spans whose values are taken. A sample has far fewer, unless a timer spins.
 const SPANS_MAX: SpanId = 2000;
 const EVENTS_MAX: usize = 6;
-const OUTPUT_CHARS_MAX: usize = 70;
+/// The same for a report without code.
+const DIALOGUE_MAX: usize = 10;
 
 /// The observations of a node that has got a sample's input, and the lines that it has printed.
 #[derive(Default)]
@@ -34,7 +35,7 @@ struct Replay {
 }
 
 /// Replaces the verbatim report of a failure.
-pub(super) fn explain(nodes: &Timekeeper, failure: &mut Failure) {
+pub(super) fn explain(nodes: &Timekeeper, language: Language, failure: &mut Failure) {
     let Some(record) = &failure.record else { return };
     let complaint = failure.complaint.as_ref();
     let mut it = Diagnostic::new(&failure.diagnostic.rule, &failure.summary);
@@ -55,12 +56,7 @@ pub(super) fn explain(nodes: &Timekeeper, failure: &mut Failure) {
     }
     if let Some(line) = record.wrong.as_ref().filter(|it| !is_message(it)) {
         it.topic = Topic::Output;
-        if flaw::of(line).is_empty() {
-            it.hint(
-                "Log with `print(..., file=sys.stderr)` in Python, or with `eprintln!` in Rust.",
-                None,
-            );
-        }
+        language.on_stray_line(line).into_iter().for_each(|text| it.hint(text, None));
     }
     match &record.traceback {
         Some(traceback) => crash::describe(&mut it, None, traceback),
@@ -102,10 +98,13 @@ pub(super) fn explain(nodes: &Timekeeper, failure: &mut Failure) {
     if may_be_slow {
         it.hint("If your node needs longer, raise --time-limit.", Some("--time-limit"));
     }
-    it.events = events(record, &replay.seen, &it);
+    it.events = events(record, &replay.seen, &it, false);
     let code = excerpts::of(&excerpts::choose(foci), it.free_rows(), &str::to_owned);
     if !code.is_empty() {
         (it.excerpts, it.stderr) = (code, None);
+    } else if it.excerpts.is_empty() {
+        let fuller = Diagnostic { events: events(record, &replay.seen, &it, true), ..it.clone() };
+        it = if fuller.fits_screen() { fuller } else { it };
     }
     failure.diagnostic = it;
 }
@@ -163,8 +162,14 @@ fn foci<'a>(viewer: &Viewer<'a>, record: &Record, printed: &[Vec<u8>]) -> Vec<Fo
         .collect()
 }
 
-/// The requests with values, the last request, and what has come in the place of its answer.
-fn events(record: &Record, seen: &Observations, failure: &Diagnostic) -> Vec<Event> {
+/// The requests with values, the last request, and what has come in the place of its answer. A report that
+/// `has_room` also shows the set-up and the earlier answers.
+fn events(
+    record: &Record,
+    seen: &Observations,
+    failure: &Diagnostic,
+    has_room: bool,
+) -> Vec<Event> {
     let last = record.sent.last().and_then(|it| Request::parse(it));
     let is_answer = |line: &[u8]| last.as_ref().is_some_and(|it| it.is_answered_by(line));
     let has_answer =
@@ -198,20 +203,22 @@ fn events(record: &Record, seen: &Observations, failure: &Diagnostic) -> Vec<Eve
             && message["dest"].as_str().is_some_and(|it| it.starts_with('c'));
         let is_misaddressed =
             !is_sent && shows_ids && last.as_ref().is_some_and(|it| kind.starts_with(&it.kind));
-        (is_wrong || is_last || is_stray || is_misaddressed || is_sent && !is_setup).then(|| {
-            Event::Message {
-                at: None,
-                from: name(&message["src"]),
-                to: name(&message["dest"]),
-                kind,
-                fields,
-                fate: (is_last && !has_answer && record.wrong.is_none())
-                    .then(|| "no answer".to_owned()),
-                place,
-                is_wrong,
-            }
+        let is_step = match is_sent {
+            true => has_room || !is_setup,
+            false => has_room && !message["body"]["in_reply_to"].is_null(),
+        };
+        (is_wrong || is_last || is_stray || is_misaddressed || is_step).then(|| Event::Message {
+            at: None,
+            from: name(&message["src"]),
+            to: name(&message["dest"]),
+            kind,
+            fields,
+            fate: (is_last && !has_answer && record.wrong.is_none())
+                .then(|| "no answer".to_owned()),
+            place,
+            is_wrong,
         })
     };
     let mut events: Vec<Event> = record.transcript.iter().filter_map(event).collect();
-    events.split_off(events.len().saturating_sub(EVENTS_MAX))
+    events.split_off(events.len().saturating_sub(if has_room { DIALOGUE_MAX } else { EVENTS_MAX }))
 }

@@ -10,10 +10,10 @@ const LINES_MAX: usize = 1000;
 /// The bytes that are kept of one line.
 const LINE_BYTES_MAX: usize = 4096;
 
-/// The last lines of one process, and a summary of all its lines.
+/// The last lines of one process, and a summary of all its lines. `T` is the time of a line, where it is known.
 #[derive(Debug, Default)]
-pub(super) struct Stderr {
-    lines: VecDeque<String>,
+pub(super) struct Stderr<T = ()> {
+    lines: VecDeque<(T, String)>,
     /// The number of all lines, with those that are no longer kept.
     count: u64,
     /// For each [`wording`], the lines from its first use to its last.
@@ -24,7 +24,13 @@ pub(super) struct Stderr {
 }
 
 impl Stderr {
-    pub(super) fn push(&mut self, mut line: String) {
+    pub(super) fn push(&mut self, line: String) {
+        self.push_at((), line);
+    }
+}
+
+impl<T> Stderr<T> {
+    pub(super) fn push_at(&mut self, at: T, mut line: String) {
         let end = (0..=line.len().min(LINE_BYTES_MAX)).rfind(|&it| line.is_char_boundary(it));
         line.truncate(line[..end.unwrap_or(0)].trim_end().len());
         // Once there are too many wordings, all further lines share one.
@@ -42,7 +48,7 @@ impl Stderr {
         if self.lines.len() == LINES_MAX {
             self.lines.pop_front();
         }
-        self.lines.push_back(line);
+        self.lines.push_back((at, line));
     }
 
     /// How many lines the process has written.
@@ -52,7 +58,7 @@ impl Stderr {
 
     /// Whether one of the last lines contains `text`.
     pub(super) fn has(&self, text: &str) -> bool {
-        self.lines.iter().any(|line| line.contains(text))
+        self.lines.iter().any(|(_, line)| line.contains(text))
     }
 
     /// For each [`wording`], the lines from its first use to its last.
@@ -65,14 +71,23 @@ impl Stderr {
         self.uncaught.as_ref().map(|it| &it.1).or(self.tracebacks.first()).cloned()
     }
 
+    /// The lines that are kept, each with its time.
+    pub(super) fn lines(&self) -> impl Iterator<Item = &(T, String)> {
+        self.lines.iter()
+    }
+
     /// The last `count` lines.
     pub(super) fn tail(&self, count: usize) -> Vec<String> {
-        self.lines.iter().skip(self.lines.len().saturating_sub(count)).cloned().collect()
+        self.lines
+            .iter()
+            .skip(self.lines.len().saturating_sub(count))
+            .map(|it| it.1.clone())
+            .collect()
     }
 }
 
 /// A line of a log without its numbers, except 0: "n2 took 15 ms" becomes "n# took # ms".
-fn wording(line: &str) -> String {
+pub(super) fn wording(line: &str) -> String {
     let runs = line.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit());
     let runs = runs.flat_map(|run| if run[0].is_ascii_digit() && run != b"0" { b"#" } else { run });
     String::from_utf8_lossy(&runs.copied().collect::<Vec<u8>>()).into_owned()

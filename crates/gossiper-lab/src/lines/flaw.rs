@@ -78,9 +78,7 @@ fn of_syntax(line: &[u8], error: &serde_json::Error) -> String {
     } else if error.is_eof() {
         "the message is not complete; print it in one line, of at most 16 MiB".into()
     } else if first.is_some_and(|&byte| byte != b'"') {
-        "names must be in double quotes; use a JSON encoder, such as json.dumps in Python or \
-         JSON.stringify in JavaScript"
-            .into()
+        "names must be in double quotes; use a JSON encoder".into()
     } else {
         error.to_string().replace("line 1 column", "column")
     }

@@ -102,6 +102,11 @@ impl Program {
         Self { is_observed: true, ..self.clone() }
     }
 
+    /// Whether the nodes can report their lines, as only Python programs in virtual time can.
+    pub(crate) fn is_observable(&self) -> bool {
+        self.python.is_some()
+    }
+
     /// The same observed program, whose nodes also report their values in these spans.
     pub(crate) fn focused(self, focus: impl IntoIterator<Item = Range<SpanId>>) -> Self {
         Self { focus: focus.into_iter().collect(), ..self }

@@ -268,6 +268,21 @@ def handle("#;
 }
 
 #[test]
+fn a_member_of_an_enum_is_shown_by_its_name() {
+    let enums = "import enum
+class Way(enum.Enum):
+    TREE = 1
+    def label(self): pass
+way, levels = Way.TREE, [enum.IntEnum('Level', 'LOW').LOW]
+def send(";
+    let changes =
+        [("def send(", enums), ("len(values) - known", "len(levels) * (way is Way.TREE)")];
+    let text =
+        expect("rounds", &changes, &["--samples"], 1, &["way = Way.TREE", "levels = [Level.LOW]"]);
+    assert!(!text.contains("_value_") && !text.contains("Way.TREE = "), "{text}");
+}
+
+#[test]
 fn a_debug_print_is_the_only_fact_and_the_headline() {
     let prints = (
         r#"reply(message, messages=values)"#,

@@ -11,6 +11,8 @@ mod files;
 mod grade;
 mod leads;
 mod lines;
+#[cfg(unix)]
+mod messages;
 mod mistakes;
 mod mutants;
 mod overview;

@@ -10,19 +10,13 @@ fn expect_failures(task: &str, mistakes: &[(Changes<'_>, &str)]) {
     let Some(python) = python() else { return };
     let file = format!("examples/{task}.py");
     each(mistakes, |(changes, says)| {
-        // A stall of the machine can hide a mistake about time.
-        let mut runs = (0..5).map(|_| {
-            check(&python, &file, changes, &["--task", task, "--no-shrink", "--fail-fast"])
-        });
-        let first = runs.next().unwrap();
-        let is_named =
-            |(code, text): &(Option<i32>, String)| *code == Some(1) && text.contains(says);
+        let args = ["--task", task, "--no-shrink", "--fail-fast", "--virtual"];
+        let (code, text) = check(&python, &file, changes, &args);
         assert!(
-            is_named(&first) || runs.any(|run| is_named(&run)),
-            "{changes:?} doesn't fail with {says:?}: {}",
-            first.1
+            code == Some(1) && text.contains(says),
+            "{changes:?} doesn't fail with {says:?}: {text}"
         );
-        assert!(first.1.lines().count() < 80, "{}", first.1);
+        assert!(text.lines().count() < 80, "{text}");
     });
 }
 
@@ -90,8 +84,9 @@ fn rounds() {
             (&[("    if values:", "    if True:")], "sends an empty `gossip_sync`"),
             (
                 &[(draw, "random.choices(peers, k=min(K, len(peers)))")],
-                "more than once in one round",
+                "`gossip_sync` with these values go to n",
             ),
+            (&[(draw, "random.sample(peers, min(1, len(peers)))")], "are enough for only"),
             (&[("len(values) - known", "len(values) - 1")], "but its `new_count` is"),
         ],
     );

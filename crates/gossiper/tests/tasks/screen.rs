@@ -6,9 +6,14 @@ use super::grade::example;
 use super::{Folder, GOSSIPER, Permit, code_lines, each, python};
 
 /// Checks a program on a terminal, with or without colors.
-fn on_terminal(python: &str, program: &str, args: &[&str], has_color: bool) -> String {
+pub(super) fn on_terminal(
+    python: &str,
+    (file, program): (&str, &str),
+    args: &[&str],
+    has_color: bool,
+) -> String {
     let (folder, _permit) = (Folder::new(), Permit::wait_for(1));
-    folder.write("main.py", program);
+    folder.write(file, program);
     let output = Command::new(python)
         .args([
             "-c",
@@ -17,7 +22,7 @@ fn on_terminal(python: &str, program: &str, args: &[&str], has_color: bool) -> S
             "-c",
             "exec \"$@\" 2>/dev/null",
         ])
-        .args(["sh", GOSSIPER, "check", "main.py"])
+        .args(["sh", GOSSIPER, "check", file])
         .args(args)
         .envs([("TERM", "xterm"), ("NO_COLOR", if has_color { "" } else { "1" })])
         .env_remove("CLICOLOR")
@@ -25,6 +30,14 @@ fn on_terminal(python: &str, program: &str, args: &[&str], has_color: bool) -> S
         .output()
         .unwrap();
     String::from_utf8(output.stdout).unwrap().replace('\r', "")
+}
+
+/// The last failure with the summary. They must fit on a screen of 100×30, above the prompt.
+pub(super) fn last_screen(text: &str) -> &str {
+    let screen = &text[text.rfind("  FAIL  ").expect(text)..];
+    let rows: usize = screen.lines().map(|it| it.chars().count().div_ceil(100).max(1)).sum();
+    assert!(rows < 30, "{rows} rows: {text}");
+    screen
 }
 
 #[test]
@@ -38,10 +51,9 @@ fn the_last_screen_has_the_rule_the_mistake_and_the_headline() {
     ];
     each(&mistakes, |&(task, old, new, says)| {
         let program = example(task).replace(old, new);
-        let text = on_terminal(&python, &program, &["--task", task, "--fail-fast"], false);
-        let screen = &text[text.rfind("  FAIL  ").expect(&text)..];
-        let rows: usize = screen.lines().map(|it| it.chars().count().div_ceil(100).max(1)).sum();
-        assert!(rows < 30, "{rows} rows: {text}");
+        let text =
+            on_terminal(&python, ("main.py", &program), &["--task", task, "--fail-fast"], false);
+        let screen = last_screen(&text);
         // The line has its indentation.
         let wrong = program.lines().find(|it| it.contains("# mistake")).unwrap();
         assert!(code_lines(screen).iter().any(|it| it.2.starts_with(wrong)), "{text}");
@@ -59,7 +71,7 @@ fn other_failures_get_one_line_unless_a_flag_asks_for_all() {
     let check = |flags: &[&str], has_color| {
         on_terminal(
             &python,
-            &node,
+            ("main.py", &node),
             &[&["--task", "fanout", "--no-shrink"], flags].concat(),
             has_color,
         )

@@ -4,6 +4,8 @@ use serde_json::Value;
 
 /// A list or an object shows this many items.
 const ITEMS_MAX: usize = 4;
+/// A printed line that is no message is cut after this many characters.
+pub(in crate::check) const OUTPUT_CHARS_MAX: usize = 70;
 const FIELD_CHARS_MAX: usize = 56;
 const FIELDS_CHARS_MAX: usize = 64;
 /// Names of types and of nodes come from the node.

@@ -39,7 +39,7 @@ pub struct Diagnostic {
     /// The code that has decided, in the order of time.
     pub excerpts: Vec<Excerpt>,
     pub exception: Option<Exception>,
-    /// The end of a node's log, if no code explains the failure.
+    /// The end of a node's log, if no code explains the failure, and the lines have no times.
     pub stderr: Option<Log>,
     pub topic: Topic,
     pub next: Next,
@@ -94,6 +94,8 @@ pub enum Event {
     },
     /// A sentence about the cluster or its network.
     Fault { at: Option<u64>, text: String },
+    /// A line of a node's stderr.
+    Log { at: Option<u64>, from: String, text: String },
     /// A printed line that is no message.
     Output {
         at: Option<u64>,

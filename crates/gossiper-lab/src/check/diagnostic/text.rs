@@ -6,7 +6,7 @@ use anstyle::{AnsiColor, Style};
 use super::{Binding, Diagnostic, Event, Excerpt, Line, LineState, Place, Severity, WRONG_MESSAGE};
 
 /// The screen that a failure is made for. Its last row is the prompt's.
-const COLUMNS: usize = 100;
+pub(in crate::check) const COLUMNS: usize = 100;
 const ROWS: usize = 30;
 /// The rows for the heading, the summary, and the prompt.
 const OTHER_ROWS: usize = 3;
@@ -95,6 +95,11 @@ impl Diagnostic {
         }
         let parts = [story, code.collect(), end];
         parts.into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join(&Row::default())
+    }
+
+    /// Whether the brief form fits on a screen, together with its heading and the summary.
+    pub(in crate::check) fn fits_screen(&self) -> bool {
+        self.rows(true).iter().map(Row::height).sum::<usize>() + OTHER_ROWS <= ROWS
     }
 
     /// The rows of a screen that are left for excerpts.
@@ -202,7 +207,7 @@ fn events(events: &[Event]) -> Vec<Row> {
         Event::Message { from, to, kind, fields, .. } => {
             [format!("{from} -> {to}"), kind.clone(), fields.clone()]
         }
-        Event::Fault { .. } | Event::Output { .. } => Default::default(),
+        Event::Fault { .. } | Event::Log { .. } | Event::Output { .. } => Default::default(),
     };
     let width = |column: usize| {
         let widths = events.iter().map(|it| cells(it)[column].chars().count());
@@ -222,6 +227,9 @@ fn events(events: &[Event]) -> Vec<Row> {
             time(at).and(style, cells.join("  ")).and(FAINT, line(place)).and(FAULT, fate)
         }
         Event::Fault { at, text } => time(at).and(FAULT, text),
+        Event::Log { at, from, text } => {
+            time(at).and(FAINT, format!("{from} logs: ")).and(PLAIN, text)
+        }
         Event::Output { at, from, text, place } => {
             time(at).and(FACT, format!("{from} prints: {text}")).and(FAINT, line(place))
         }

@@ -133,8 +133,7 @@ fn breach(run: &mut Run) -> Option<Breach> {
 }
 
 fn breach_of(run: &Run, violation: Violation) -> Breach {
-    let stderr =
-        run.traceback.iter().map(|(node, it)| (*node, (Some(it.clone()), it.lines.clone())));
+    let stderr = run.traceback.iter().map(|(node, it)| (*node, (Some(it.clone()), Vec::new())));
     let steps_played = run.scenario.steps.len();
     Breach { violation, found: run.trace.now, steps_played, stderr: stderr.collect() }
 }

@@ -8,7 +8,17 @@ use std::path::Path;
 /// The modules of each layer, from the bottom up.
 const LAYERS: [&[&str]; 5] = [
     // The record of a run.
-    &["task", "message", "scenario", "observed", "trace", "violation", "dialect", "flood"],
+    &[
+        "task",
+        "message",
+        "scenario",
+        "observed",
+        "trace",
+        "violation",
+        "progress",
+        "dialect",
+        "flood",
+    ],
     // The nodes and their network.
     &["subject", "capacity", "run", "network"],
     &["rules"],

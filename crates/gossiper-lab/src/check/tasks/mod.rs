@@ -24,6 +24,11 @@
 //!
 //! The files form layers, which the test `layers` lists: nothing below the rules imports them.
 
+#![allow(
+    clippy::result_large_err,
+    reason = "a run has few violations, and each ends the judging of a rule"
+)]
+
 #[cfg(test)]
 mod agreement;
 pub(super) mod basic;
@@ -39,6 +44,7 @@ mod message;
 mod network;
 mod observed;
 mod player;
+mod progress;
 mod replay;
 pub(super) mod rerun;
 mod rules;

@@ -20,11 +20,12 @@ use super::capacity::{Gauge, Terms};
 use super::dialect::Dialect;
 use super::flood;
 use super::message::{End, Id, Message, Moment, Node, Role, place};
+use super::progress::Progress;
 use super::scenario::Scenario;
 use super::subject::Subject;
 use super::task::Task;
 use super::trace::Trace;
-use super::violation::{Holdup, Lead, Violation};
+use super::violation::{Holdup, Lead, Untraced, Violation};
 use crate::check::stderr::Stderr;
 use crate::check::strict;
 use crate::lines;
@@ -81,7 +82,7 @@ pub(super) struct Network<'a> {
     host: Host,
     transit: Transit,
     /// The stderr of each node that runs.
-    pub(super) stderr: BTreeMap<Node, Stderr>,
+    pub(super) stderr: BTreeMap<Node, Stderr<Moment>>,
     /// The lines that the copies have got. It numbers them.
     delivered: u64,
     /// The last `msg_id` of each client.
@@ -94,7 +95,7 @@ pub(super) struct Network<'a> {
     /// except for its answer.
     undisturbed: BTreeSet<Node>,
     /// When the copies got the requests that the network is waiting for.
-    asked: Option<Duration>,
+    asked: Option<Moment>,
     /// The sum of the long waits for answers, in real time, and the end of the last one.
     waited: Duration,
     counted_until: Duration,
@@ -155,6 +156,11 @@ impl<'a> Network<'a> {
     /// The moment of a new event.
     fn stamp(&mut self) -> Moment {
         self.trace.advance(self.now())
+    }
+
+    /// The present moment, for something that is no event of the trace.
+    fn moment(&self) -> Moment {
+        Moment { at: self.now(), ..self.trace.now }
     }
 
     /// Ends the search, because the host can't go on.
@@ -231,7 +237,7 @@ impl<'a> Network<'a> {
         self.stderr.keys().for_each(|&node| self.host.drain_stderr(place(node)));
         while let Some((place, output)) = self.host.take() {
             if let Output::Stderr(line) = output {
-                self.stderr.entry(Node(place + 1)).or_default().push(line);
+                self.on_stderr(Node(place + 1), line);
             }
         }
     }
@@ -240,7 +246,7 @@ impl<'a> Network<'a> {
         let text = match output {
             Output::Line(line) => return self.on_line(node, &line),
             Output::Stderr(line) => {
-                self.stderr.entry(node).or_default().push(line);
+                self.on_stderr(node, line);
                 return Ok(());
             }
             Output::Unfinished => return Ok(()),
@@ -254,14 +260,13 @@ impl<'a> Network<'a> {
                 }
             }
         };
-        Err(self.ended(node, text).see([Lead::LastInput(node)]).into())
+        let progress = Progress::of(&self.trace, node, self.trace.now, self.trace.now);
+        Err(progress.stopped(text, self.open_read(node)).see([Lead::LastInput(node)]).into())
     }
 
-    /// A violation with the last messages that a node was sent.
-    fn ended(&self, node: Node, text: String) -> Violation {
-        let received =
-            self.trace.messages.iter().rev().filter(|it| it.to == node && it.lost.is_none());
-        Violation::new(text, received.take(3))
+    fn on_stderr(&mut self, node: Node, line: String) {
+        let at = self.moment();
+        self.stderr.entry(node).or_default().push_at(at, line);
     }
 
     fn on_line(&mut self, node: Node, line: &[u8]) -> Played {
@@ -288,7 +293,9 @@ impl<'a> Network<'a> {
         }
         let (parsed, to) = read.map_err(|what| {
             let sentence = Misconducts::default().note(&name, what).map(ToString::to_string);
-            Violation::new(sentence.unwrap_or_default(), []).see([Lead::LastOutput(node)])
+            let untraced = Some(Box::new((self.moment(), node, Untraced::Printed(line.to_vec()))));
+            Violation { untraced, ..Violation::new(sentence.unwrap_or_default(), []) }
+                .see([Lead::LastOutput(node)])
         })?;
         if to == FILLER {
             return Ok(());

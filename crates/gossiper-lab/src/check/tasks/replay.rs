@@ -26,7 +26,8 @@ pub(super) fn with_code(
     spans: &[SpanId],
 ) -> Option<Run> {
     let focus = spans.iter().map(|&it| it..it.saturating_add(1));
-    let program = &subject.is_virtual().then(|| subject.program.observed().focused(focus))?;
+    let program =
+        &subject.program.is_observable().then(|| subject.program.observed().focused(focus))?;
     let (forwards, broken) = (subject.forwards.clone(), subject.broken_rules().into());
     let mut again =
         repeat(&Subject { program, forwards, broken, error: None.into(), ..*subject }, run, rule)?;

@@ -21,6 +21,9 @@ pub(super) enum Aim {
     Rule(usize),
 }
 
+/// A line of a node's stderr, and the moment at which the checker read it.
+pub(super) type LogLine = (Moment, String);
+
 /// A violation, and the state of the run when it was found.
 #[derive(Clone)]
 pub(super) struct Breach {
@@ -29,7 +32,7 @@ pub(super) struct Breach {
     /// The number of steps that were started.
     pub(super) steps_played: usize,
     /// Each node's first traceback, and its last lines of stderr.
-    pub(super) stderr: BTreeMap<Node, (Option<Traceback>, Vec<String>)>,
+    pub(super) stderr: BTreeMap<Node, (Option<Traceback>, Vec<LogLine>)>,
 }
 
 /// The result of playing a scenario.

@@ -252,6 +252,12 @@ impl Trace {
             .filter(move |it| it.to == node && it.delivered.is_some_and(|at| period.contains(&at)))
     }
 
+    /// Whether the checker has sent a message for which it expects an answer.
+    pub(super) fn is_request(&self, message: &Message) -> bool {
+        let is_sync = self.task == Task::Rounds && message.role == Role::Gossip;
+        message.is_injected && (message.role == Role::Client || is_sync)
+    }
+
     /// The facts that the rules of the network need about a message between nodes.
     pub(super) fn content(&self, id: Id) -> Content<'_> {
         let message = &self[id];

@@ -64,6 +64,15 @@ impl Lead {
     }
 }
 
+/// A line that shows a violation, but isn't among the messages of the trace.
+#[derive(Clone, Debug)]
+pub(super) enum Untraced {
+    /// The node has printed this line, which the network can't deliver.
+    Printed(Vec<u8>),
+    /// The node hasn't answered the `read` of a barrier.
+    Read,
+}
+
 /// How a node has broken a rule. It has only facts from the trace: a rule can't see the program, so any
 /// remedy would be a guess.
 #[derive(Clone, Debug)]
@@ -74,6 +83,10 @@ pub(super) struct Violation {
     pub(super) leads: Vec<Lead>,
     /// The messages that show it, in the order of the trace.
     pub(super) messages: Vec<Id>,
+    /// A further line that shows it, with its moment and its node.
+    pub(super) untraced: Option<Box<(Moment, Node, Untraced)>>,
+    /// The first request that a node which has stopped hasn't answered.
+    pub(super) ignored: Option<Id>,
     /// The field whose value is wrong. An excerpt then follows the code that computes this field.
     pub(super) field: Option<&'static str>,
     /// Sentences that follow the messages.
@@ -96,6 +109,8 @@ impl Violation {
             text,
             leads: Vec::new(),
             messages,
+            untraced: None,
+            ignored: None,
             field: None,
             notes: Vec::new(),
             waited: None,

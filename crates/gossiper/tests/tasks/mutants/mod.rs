@@ -12,8 +12,6 @@ fn a_mutant_passes_if_and_only_if_it_is_listed_as_sound() {
     let output = Command::new(python)
         .arg(measure)
         .args([GOSSIPER, "--each", "2", "--jobs", &commands_max().to_string()])
-        // A busy machine can hide a mistake, but must never fail a sound mutant.
-        .args(["--tries", "4"])
         .output()
         .unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();

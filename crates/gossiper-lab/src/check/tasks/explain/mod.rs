@@ -1,21 +1,29 @@
 //! Turns a broken rule into a [`Diagnostic`].
 //!
 //! A rule only names its evidence. `leads` finds the code behind that evidence, `story` picks the messages and
-//! the faults, and `aliases` shortens their values.
+//! the faults, and `aliases` shortens their values. If the program wasn't observed, the rows of the code go to
+//! further messages from `context`, and to lines of stderr from `log`.
 
 mod aliases;
+mod context;
 mod leads;
+mod log;
 mod story;
 
 use self::aliases::Aliases;
+use self::context::Context;
 use self::leads::Leads;
+use self::story::Story;
 use super::message::Node;
-use super::run::{Breach, Run};
+use super::run::{Breach, LogLine, Run};
 use super::subject::Subject;
-use super::violation::{Holdup, Lead};
+use super::trace::Trace;
+use super::violation::{Holdup, Lead, Untraced};
 use super::{replay, rules};
 use crate::check::code::{crash, excerpts};
-use crate::check::diagnostic::{Diagnostic, Excerpt, Line, LineState, Severity, Topic};
+use crate::check::diagnostic::{Diagnostic, Event, Excerpt, Line, LineState, Severity, Topic};
+use crate::check::language::Language;
+use crate::check::request::is_message;
 use crate::testbed::SourceLine;
 use crate::text::cut;
 use crate::traceback::Traceback;
@@ -25,26 +33,31 @@ use crate::traceback::Traceback;
 pub(super) fn observe(subject: &Subject<'_>, run: &Run, rule: usize) -> Option<Run> {
     let observed = replay::with_code(subject, run, rule, &[])?;
     let breach = &run.breaches[&rule];
-    let foci = Leads::follow(&observed.trace, &breach.violation, crashed(breach)).foci;
+    let foci = Leads::follow(&observed.trace, &breach.violation, crashed(&run.trace, breach)).foci;
     let spans: Vec<_> = foci.iter().map(|it| it.span.id).collect();
     let needs_values = subject.fails_by(rule) && !spans.is_empty();
     let focused = needs_values.then(|| replay::with_code(subject, run, rule, &spans));
     focused.flatten().or(Some(observed))
 }
 
-/// The stderr that says most about a breach: one with a traceback, and then that of a node in its sentence.
-fn log(breach: &Breach) -> Option<(Node, Option<&Traceback>, &[String])> {
-    let words: Vec<&str> = breach.violation.text.split(|it: char| !it.is_alphanumeric()).collect();
-    let logs = breach.stderr.iter().filter(|(_, (_, lines))| !lines.is_empty());
+/// The stderr that says most about a breach: one with a traceback, and then that of a node in its evidence.
+fn stderr<'a>(
+    trace: &Trace,
+    breach: &'a Breach,
+) -> Option<(Node, Option<&'a Traceback>, &'a [LogLine])> {
+    let violation = &breach.violation;
+    let ends = trace.all(&violation.messages).flat_map(|it| [it.to.node(), it.from.node()]);
+    let leads = violation.leads(trace).into_iter().map(|it| it.node(trace));
+    let suspects: Vec<Node> = leads.chain(ends).flatten().collect();
+    let logs = breach.stderr.iter().filter(|(_, it)| it.0.is_some() || !it.1.is_empty());
     let (&node, (traceback, lines)) = logs.min_by_key(|(node, (traceback, _))| {
-        let place = words.iter().position(|&word| word == node.to_string());
-        (traceback.is_none(), place.unwrap_or(usize::MAX))
+        (traceback.is_none(), suspects.iter().position(|it| it == *node).unwrap_or(usize::MAX))
     })?;
     Some((node, traceback.as_ref(), lines))
 }
 
-fn crashed(breach: &Breach) -> Option<(Node, &Traceback)> {
-    log(breach).and_then(|(node, traceback, _)| Some((node, traceback?)))
+fn crashed<'a>(trace: &Trace, breach: &'a Breach) -> Option<(Node, &'a Traceback)> {
+    stderr(trace, breach).and_then(|(node, traceback, _)| Some((node, traceback?)))
 }
 
 /// Describes a run's breach of a rule. `draft` has the rule's name and the commands, which take rows too.
@@ -57,7 +70,7 @@ pub(super) fn breach(
     let (mut it, rule) = (draft, &rules::of(subject.task)[place]);
     let (trace, breach) = (&run.trace, &run.breaches[&place]);
     let (violation, fails) = (&breach.violation, subject.fails_by(place));
-    let crash = crashed(breach).filter(|_| !rule.is_advice());
+    let crash = crashed(trace, breach).filter(|_| !rule.is_advice());
     let mut leads = Leads::follow(trace, violation, crash);
     it.set_reason(&violation.text);
     it.severity = if fails { Severity::Error } else { Severity::Note };
@@ -81,8 +94,10 @@ pub(super) fn breach(
         {
             it.topic = Topic::Timer;
             leads::timer_advice(trace, node).into_iter().for_each(|text| it.hint(text, None));
-        } else if violation.leads.iter().any(|it| matches!(it, Lead::LastOutput(_))) {
+        } else if let Some((.., Untraced::Printed(line))) = violation.untraced.as_deref() {
             it.topic = Topic::Output;
+            let hint = Language::of(subject.program.command()).on_stray_line(line);
+            hint.into_iter().filter(|_| !is_message(line)).for_each(|text| it.hint(text, None));
         }
     } else {
         leads = Leads::default();
@@ -93,19 +108,45 @@ pub(super) fn breach(
     it.headline = abridge(&it.headline);
     it.details = it.details.iter().map(|text| abridge(text)).collect();
     // The code decides which fields play a part, and the messages decide how much room the code has.
-    it.events = story::events(trace, breach, &leads.messages, &[], &abridge);
+    let story = Story { trace, breach, abridge: &abridge };
+    it.events = story.beside_code(&leads.messages, &[]);
     let code = excerpts::of(&leads.foci, it.free_rows(), &abridge);
     if !code.is_empty() {
-        it.events = story::events(trace, breach, &leads.messages, &code, &abridge);
+        it.events = story.beside_code(&leads.messages, &code);
         it.excerpts = code;
-    }
-    if let Some((node, None, lines)) =
-        log(breach).filter(|_| it.excerpts.is_empty() && !rule.is_advice())
-    {
-        it.quote_stderr(Some(node.to_string()), lines);
+    } else if fails {
+        fill_screen(&mut it, &story);
     }
     it.aliases = aliases.used(&it);
     it
+}
+
+/// Tells a failure by messages and stderr alone. While the screen overflows, the least useful rows go.
+fn fill_screen(it: &mut Diagnostic, story: &Story<'_>) {
+    let Story { trace, breach, abridge } = *story;
+    let mut context = Context::of(trace, breach);
+    let log = stderr(trace, breach).filter(|(_, traceback, _)| traceback.is_none());
+    let moments: Vec<_> = story.alone(&context).iter().map(|it| it.0).collect();
+    let mut places = log.map(|(.., lines)| log::nearest(lines, &moments)).unwrap_or_default();
+    loop {
+        let mut rows = story.alone(&context);
+        if let Some((node, _, lines)) = log {
+            for (_, (moment, text)) in lines.iter().enumerate().filter(|it| places.contains(&it.0))
+            {
+                let at = Some(moment.at.as_millis() as u64);
+                rows.push((
+                    *moment,
+                    Event::Log { at, from: node.to_string(), text: abridge(text) },
+                ));
+            }
+        }
+        it.events = story::in_order(rows);
+        let longer =
+            if places.len() > context.optional.len() { &mut places } else { &mut context.optional };
+        if it.fits_screen() || longer.pop().is_none() {
+            return;
+        }
+    }
 }
 
 /// Describes a traceback after which no rule has broken.

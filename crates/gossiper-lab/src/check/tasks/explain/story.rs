@@ -4,95 +4,195 @@ use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
+use super::context::Context;
 use crate::check::code::focus::place;
-use crate::check::diagnostic::body::{self, NAME_CHARS_MAX, clip, is_id};
-use crate::check::diagnostic::{Event, Excerpt};
+use crate::check::diagnostic::body::{self, NAME_CHARS_MAX, OUTPUT_CHARS_MAX, clip, is_id};
+use crate::check::diagnostic::{Event, Excerpt, Place};
 use crate::check::tasks::message::{End, Id, Message, Moment, Node, Role, names};
 use crate::check::tasks::run::Breach;
 use crate::check::tasks::scenario::Faults;
 use crate::check::tasks::trace::Trace;
-use crate::check::tasks::violation::Lead;
+use crate::check::tasks::violation::{Lead, Untraced};
 use crate::recording::Cause;
 
+/// The rows for messages in a report with code, and in a report without.
 const MESSAGE_ROWS_MAX: usize = 6;
+const ALONE_ROWS_MAX: usize = 10;
 const RECEIVERS_MAX: usize = 4;
 /// The links of a larger tree don't fit into a sentence.
 const TREE_SIZE_MAX: usize = 7;
 /// The copies that a node sends at once are looked for among this many messages before and after.
 const SIBLINGS_MAX: usize = 40;
 
-/// The violation's messages and these messages of the code, in the order of time, with the faults that hit them.
-pub(super) fn events(
-    trace: &Trace,
-    breach: &Breach,
-    inputs: &[Id],
-    code: &[Excerpt],
-    abridge: &dyn Fn(&str) -> String,
-) -> Vec<Event> {
-    let violation = &breach.violation;
-    let leads = violation.leads(trace);
-    let is_wrong = |it: &Message| leads.contains(&Lead::Wrong(it.id));
-    let is_setup = |it: &Message| ["init", "topology"].contains(&it.kind());
-    let inputs = trace.all(inputs).filter(|it| !is_setup(it));
+/// Tells a breach as a table of events.
+#[derive(Clone, Copy)]
+pub(super) struct Story<'a> {
+    pub(super) trace: &'a Trace,
+    pub(super) breach: &'a Breach,
+    /// Shortens the long values in a text.
+    pub(super) abridge: &'a dyn Fn(&str) -> String,
+}
 
-    let inputs: Vec<&Message> =
-        inputs.map(|it| it.answer.filter(|_| is_bare(it)).map_or(it, |it| &trace[it])).collect();
-    let ids: BTreeSet<Id> =
-        violation.messages.iter().copied().chain(inputs.iter().map(|it| it.id)).collect();
-    let mut rows: Vec<Vec<&Message>> = Vec::new();
-    for message in ids.iter().map(|&it| &trace[it]) {
-        let is_answered = is_bare(message) && message.answer.is_some_and(|it| ids.contains(&it));
-        let is_spare = is_answered || is_setup(message) && ids.last() != Some(&message.id);
-        if !is_spare && !rows.iter().flatten().any(|it| it.id == message.id) {
-            rows.push(siblings(trace, message));
+impl<'a> Story<'a> {
+    /// The violation's messages and these messages of the code. The code's titles name the requests.
+    pub(super) fn beside_code(&self, inputs: &[Id], code: &[Excerpt]) -> Vec<Event> {
+        let is_setup = |it: &Message| ["init", "topology"].contains(&it.kind());
+        let inputs = self.trace.all(inputs).filter(|it| !is_setup(it));
+        let inputs: Vec<Id> =
+            inputs.map(|it| it.answer.filter(|_| is_bare(it)).unwrap_or(it.id)).collect();
+        let ids = self.evidence(&inputs);
+        let is_spare = |it: &Message| {
+            is_bare(it) && it.answer.is_some_and(|it| ids.contains(&it))
+                || is_setup(it) && ids.last() != Some(&it.id)
+        };
+        let needed = ids.iter().copied().filter(|&it| !is_spare(&self.trace[it]));
+        in_order(self.events(&self.rows(needed, &inputs, MESSAGE_ROWS_MAX), code))
+    }
+
+    /// The violation's messages in their context, for a report without code.
+    pub(super) fn alone(&self, Context { decisive, optional }: &Context) -> Vec<(Moment, Event)> {
+        let mut ids = self.evidence(decisive);
+        for &id in optional {
+            ids.extend((ids.len() < ALONE_ROWS_MAX).then_some(id));
         }
-    }
-    while rows.len() > MESSAGE_ROWS_MAX {
-        let is_decisive =
-            |it: &Message| is_wrong(it) || inputs.iter().any(|input| input.id == it.id);
-        let spare =
-            rows[..rows.len() - 1].iter().rposition(|it| !it.iter().any(|it| is_decisive(it)));
-        rows.remove(spare.unwrap_or(0));
-    }
-
-    let lines = code.iter().flat_map(|it| &it.lines).map(|it| it.text.as_str());
-    let mentions: String = lines.chain([violation.text.as_str()]).collect::<Vec<_>>().join("\n");
-    let event = |row: &Vec<&Message>| {
-        let message = row[0];
-        let wanted = |name: &str, field: &Json| {
-            let words = || mentions.split(|it: char| !it.is_alphanumeric() && it != '_');
-            let is_named = words().any(|it| it == name || is_id(it) && is_id(name));
-            let has_value =
-                || message.values.iter().any(|it| field.to_string().contains(&it.to_string()));
-            match is_id(name) {
-                true => {
-                    violation.lacks_reply && rows.iter().flatten().any(|it| !it.is_injected)
-                        || is_named && message.link().is_some() && row.len() == 1
-                }
-                false => is_named || code.is_empty() || message.link().is_none() || has_value(),
+        let mut events = self.events(&self.rows(ids.into_iter(), decisive, ALONE_ROWS_MAX), &[]);
+        // No line of code points to the wrong message, and a file has no colors.
+        for (_, event) in &mut events {
+            if let Event::Message { is_wrong: true, fate, .. } = event {
+                *fate = Some(fate.as_ref().map_or("wrong".to_owned(), |it| format!("wrong, {it}")));
             }
-        };
-        let body = serde_json::from_str(&message.body).unwrap_or_default();
-        let mut to: Vec<String> = row.iter().map(|it| it.to.to_string()).collect();
-        if to.len() > RECEIVERS_MAX + 1 {
-            let rest = format!("{} more", to.len() - RECEIVERS_MAX);
-            to.splice(RECEIVERS_MAX.., [rest]);
         }
-        let event = Event::Message {
-            at: Some(message.sent.at.as_millis() as u64),
-            from: message.from.to_string(),
-            to: to.join(", "),
-            kind: clip(message.kind(), NAME_CHARS_MAX),
-            fields: body::fields(&body, wanted, &violation.text, abridge),
-            fate: fate(trace, row, breach),
-            place: place(trace.code.line_of(message)),
-            is_wrong: row.iter().any(|it| is_wrong(it)),
+        events
+    }
+
+    /// The messages that break the rule.
+    fn wrong(&self) -> Vec<Id> {
+        let leads = self.breach.violation.leads(self.trace).into_iter();
+        leads.filter_map(|it| if let Lead::Wrong(id) = it { Some(id) } else { None }).collect()
+    }
+
+    fn evidence(&self, inputs: &[Id]) -> BTreeSet<Id> {
+        self.breach.violation.messages.iter().chain(inputs).copied().chain(self.wrong()).collect()
+    }
+
+    /// Groups messages into at most `max` rows. The inputs are the last to go, and a wrong message stays.
+    fn rows(
+        &self,
+        ids: impl Iterator<Item = Id>,
+        inputs: &[Id],
+        max: usize,
+    ) -> Vec<Vec<&'a Message>> {
+        let (mut rows, wrong) = (Vec::<Vec<&Message>>::new(), self.wrong());
+        for id in ids {
+            if !rows.iter().flatten().any(|it| it.id == id) {
+                rows.push(siblings(self.trace, &self.trace[id]));
+            }
+        }
+        while rows.len() > max {
+            let has = |row: usize, ids: &[Id]| rows[row].iter().any(|it| ids.contains(&it.id));
+            let spare =
+                (0..rows.len() - 1).rev().min_by_key(|&it| (has(it, &wrong), has(it, inputs)));
+            rows.remove(spare.unwrap_or(0));
+        }
+        rows
+    }
+
+    /// An event for each row, and for the faults that have hit the rows' messages.
+    fn events(&self, rows: &[Vec<&Message>], code: &[Excerpt]) -> Vec<(Moment, Event)> {
+        let Self { trace, breach, abridge } = *self;
+        let (violation, wrong) = (&breach.violation, self.wrong());
+        // Only their numbers tell an ignored request from an answered one of the same type.
+        let has_twins = violation.ignored.is_some_and(|id| {
+            rows.iter().flatten().any(|it| it.id != id && it.kind() == trace[id].kind())
+        });
+        let lines = code.iter().flat_map(|it| &it.lines).map(|it| it.text.as_str());
+        let mentions: String =
+            lines.chain([violation.text.as_str()]).collect::<Vec<_>>().join("\n");
+        let event = |row: &Vec<&Message>| {
+            let message = row[0];
+            let wanted = |name: &str, field: &Json| {
+                let words = || mentions.split(|it: char| !it.is_alphanumeric() && it != '_');
+                let is_named = words().any(|it| it == name || is_id(it) && is_id(name));
+                let has_value =
+                    || message.values.iter().any(|it| field.to_string().contains(&it.to_string()));
+                match is_id(name) {
+                    true if has_twins => message.is_injected || name == "in_reply_to",
+                    true => {
+                        violation.lacks_reply && rows.iter().flatten().any(|it| !it.is_injected)
+                            || is_named && message.link().is_some() && row.len() == 1
+                    }
+                    false => is_named || code.is_empty() || message.link().is_none() || has_value(),
+                }
+            };
+            let body = serde_json::from_str(&message.body).unwrap_or_default();
+            let mut to: Vec<String> = row.iter().map(|it| it.to.to_string()).collect();
+            if to.len() > RECEIVERS_MAX + 1 {
+                let rest = format!("{} more", to.len() - RECEIVERS_MAX);
+                to.splice(RECEIVERS_MAX.., [rest]);
+            }
+            let event = Event::Message {
+                at: Some(message.sent.at.as_millis() as u64),
+                from: message.from.to_string(),
+                to: to.join(", "),
+                kind: clip(message.kind(), NAME_CHARS_MAX),
+                fields: body::fields(&body, wanted, &violation.text, abridge),
+                fate: fate(trace, row, breach),
+                place: place(trace.code.line_of(message)),
+                is_wrong: row.iter().any(|it| wrong.contains(&it.id)),
+            };
+            (message.sent, event)
         };
-        (message.sent, event)
-    };
-    let shown: Vec<&Message> = rows.iter().flatten().copied().collect();
-    let mut events = faults(trace, &shown, breach);
-    events.extend(rows.iter().map(event));
+        let shown: Vec<&Message> = rows.iter().flatten().copied().collect();
+        let mut events = faults(trace, &shown, breach);
+        events.extend(rows.iter().map(event));
+        events.extend(self.untraced());
+        events
+    }
+
+    fn untraced(&self) -> Option<(Moment, Event)> {
+        let (moment, node, what) = self.breach.violation.untraced.as_deref()?;
+        let at = Some(moment.at.as_millis() as u64);
+        let event = match what {
+            Untraced::Printed(line) => self.printed(at, *node, line),
+            Untraced::Read => Event::Message {
+                at,
+                from: End::Client(1).to_string(),
+                to: node.to_string(),
+                kind: "read".to_owned(),
+                fields: String::new(),
+                fate: Some("no answer".to_owned()),
+                place: Place::default(),
+                is_wrong: false,
+            },
+        };
+        Some((*moment, event))
+    }
+
+    /// A line that the network has refused. A message with a wrong address gets the row of a message.
+    fn printed(&self, at: Option<u64>, node: Node, line: &[u8]) -> Event {
+        let (json, place): (Json, _) =
+            (serde_json::from_slice(line).unwrap_or_default(), Place::default());
+        let names = [&json["src"], &json["dest"], &json["body"]["type"]];
+        match names.map(|it| Some(clip(it.as_str()?, NAME_CHARS_MAX))) {
+            [Some(from), Some(to), Some(kind)] => {
+                let fields = body::fields(&json["body"], |_, _| true, "", self.abridge);
+                Event::Message { at, from, to, kind, fields, fate: None, place, is_wrong: true }
+            }
+            _ => {
+                let text = (self.abridge)(String::from_utf8_lossy(line).trim_end());
+                Event::Output {
+                    at,
+                    from: node.to_string(),
+                    text: clip(&text, OUTPUT_CHARS_MAX),
+                    place,
+                }
+            }
+        }
+    }
+}
+
+/// Sorts events by their moments. Events of one moment keep their order.
+pub(super) fn in_order(mut events: Vec<(Moment, Event)>) -> Vec<Event> {
     events.sort_by_key(|it| it.0);
     events.into_iter().map(|it| it.1).collect()
 }
@@ -135,6 +235,7 @@ fn fate(trace: &Trace, row: &[&Message], breach: &Breach) -> Option<String> {
         .map(|it| it.at.as_millis())
         .filter(|&it| it > message.sent.at.as_millis() + 5);
     Some(match lost.clone().count() {
+        0 if breach.violation.ignored == Some(message.id) => "no answer".to_owned(),
         0 if message.link().is_none() => {
             let is_owed = message.is_injected && message.answer.is_none();
             (is_owed && breach.violation.lacks_reply).then(|| "no answer".to_owned())?

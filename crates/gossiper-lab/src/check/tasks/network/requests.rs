@@ -6,10 +6,11 @@ use std::time::Duration;
 use serde_json::Value as Json;
 
 use super::{FILLER, Network, Played, Stop, WAITS_FACTOR};
-use crate::check::tasks::message::{End, Id, Node, Role, place};
+use crate::check::tasks::message::{End, Id, Moment, Node, Role, place};
+use crate::check::tasks::progress::Progress;
 use crate::check::tasks::task::Task;
 use crate::check::tasks::trace::Barrier;
-use crate::check::tasks::violation::{Holdup, Lead, Violation};
+use crate::check::tasks::violation::Holdup;
 
 /// The `read`s that may fill pauses in one tick. A slow node needs a limit, or it never catches up.
 const FILLS_MAX: u32 = 16;
@@ -29,8 +30,8 @@ impl Network<'_> {
         let now = self.host.now();
         let Some(lines) = self.host.observations(place(node)).holdup(now) else { return };
         let request = request.map(|it| &self.trace[it]);
-        let asked = request.map(|it| it.sent.at).or(self.asked);
-        if let Some(waited) = asked.map(|it| self.now() - it).filter(|&it| it >= HOLDUP_MIN) {
+        let asked = request.map(|it| it.sent).or(self.asked);
+        if let Some(waited) = asked.map(|it| self.now() - it.at).filter(|&it| it >= HOLDUP_MIN) {
             let kind = request.map_or("read", |it| it.kind()).to_owned();
             self.holdup.get_or_insert(Holdup { node, kind, waited, lines });
         }
@@ -110,6 +111,13 @@ impl Network<'_> {
         self.count_wait(began.at)
     }
 
+    /// The moment of the barrier whose `read` a node hasn't answered yet.
+    pub(super) fn open_read(&self, node: Node) -> Option<Moment> {
+        let later = self.stderr.keys().filter(|&&it| it > node).count() as u64;
+        let request = self.open.get(&(End::Client(1), self.numbers[0].checked_sub(later)?))?;
+        self.asked.filter(|_| request.is_none())
+    }
+
     /// Waits until no request is `missing` its answer. The copies have consecutive numbers.
     pub(super) fn await_or_hang(
         &mut self,
@@ -117,7 +125,8 @@ impl Network<'_> {
         missing: impl Fn(&Self) -> Option<(End, u64)>,
     ) -> Played {
         let limit = self.subject.time_limit;
-        self.asked = Some(self.now());
+        let asked = self.moment();
+        self.asked = Some(asked);
         if !self.subject.is_virtual() {
             self.gauge.on_asked();
         }
@@ -139,12 +148,8 @@ impl Network<'_> {
                 return Err(Stop::Full);
             }
             if waits >= if kind == "init" && is_starved { STARVED_FACTOR } else { HANG_FACTOR } {
-                let violation = self
-                    .ended(node, format!("{node} hangs: it hasn't answered `{kind}`"))
-                    .see([Lead::Threads(node), Lead::LastInput(node)]);
-                return Err(
-                    Violation { ends_search: true, ..violation.waited(limit * waits) }.into()
-                );
+                let progress = Progress::of(&self.trace, node, asked, self.trace.now);
+                return Err(progress.hang(self.open_read(node)).waited(limit * waits).into());
             }
         }
         self.gauge.on_answered();

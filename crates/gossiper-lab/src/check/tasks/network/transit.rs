@@ -114,6 +114,6 @@ impl Network<'_> {
 
     /// Whether the copies are so slow that further gossip would only add to their backlog.
     fn is_behind(&self) -> bool {
-        self.asked.is_some_and(|asked| self.now() > asked + BACKLOG)
+        self.asked.is_some_and(|asked| self.now() > asked.at + BACKLOG)
     }
 }

@@ -1,14 +1,15 @@
 //! How the player has the rules judge a run, and goes on after one of them is broken.
 
 use super::Player;
+use crate::check::diagnostic::body::clip;
 use crate::check::tasks::message::Moment;
 use crate::check::tasks::network::{Played, Stop};
 use crate::check::tasks::rules::{self, CONDUCT, Findings, Need};
-use crate::check::tasks::run::{Aim, Breach};
+use crate::check::tasks::run::{Aim, Breach, LogLine};
 use crate::check::tasks::violation::Violation;
 
-/// The last lines of stderr that a breach keeps of each node.
-const STDERR_LINES: usize = 6;
+/// A breach keeps this much of a line of stderr, which is two rows of a screen.
+const LOG_CHARS_MAX: usize = 170;
 /// A node that has failed may never supply what another rule waits for. So that wait ends after this
 /// many times the patience: a minute by default.
 const WAITS_AFTER_FAILURE: u32 = 24;
@@ -90,8 +91,10 @@ impl Player<'_> {
     }
 
     pub(super) fn record(&mut self, rule: usize, violation: Violation) {
+        let short = |(at, line): &LogLine| (*at, clip(line, LOG_CHARS_MAX));
         let stderr = self.network.stderr.iter();
-        let stderr = stderr.map(|(&node, it)| (node, (it.traceback(), it.tail(STDERR_LINES))));
+        let stderr =
+            stderr.map(|(&node, it)| (node, (it.traceback(), it.lines().map(short).collect())));
         let (stderr, found, steps_played) = (stderr.collect(), self.trace().now, self.steps_played);
         self.breaches.insert(rule, Breach { violation, found, steps_played, stderr });
     }

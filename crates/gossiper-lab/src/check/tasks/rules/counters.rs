@@ -146,7 +146,8 @@ impl<'a> Claim<'a> {
     fn wrong(&self, truth: String, shown: impl Iterator<Item = &'a Message>) -> Violation {
         let verb = if self.span == Span::SinceStart { "is" } else { "add up to" };
         let text = format!("{truth}, but its `{}` {verb} {}", self.field, self.count);
-        Violation::new(text, [self.answer].into_iter().chain(self.last_change).chain(shown)).about(self.field)
+        Violation::new(text, [self.answer].into_iter().chain(self.last_change).chain(shown))
+            .about(self.field)
     }
 }
 

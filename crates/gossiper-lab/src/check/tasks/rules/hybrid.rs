@@ -183,7 +183,10 @@ fn delivery_info(trace: &Trace, findings: &mut Findings) -> Judged {
                     "{value} first reached {node} by {path}, so `delivered_via` must be \"{path}\" for good"
                 );
                 let shown = arrival.into_iter().chain(later()).chain([answer]);
-                return Err(Violation::new(text, shown).about("delivered_via").see(handlers()).see([Lead::wrong(answer)]));
+                return Err(Violation::new(text, shown)
+                    .about("delivered_via")
+                    .see(handlers())
+                    .see([Lead::wrong(answer)]));
             } else if *path == "tree"
                 && let Some(least) = due.first()
                 && let hops = count(answer, "hops")?
@@ -197,7 +200,8 @@ fn delivery_info(trace: &Trace, findings: &mut Findings) -> Judged {
                     text,
                     [answer].into_iter().chain(trace.route(known, value)),
                 )
-.about("hops").see(handlers())
+                .about("hops")
+                .see(handlers())
                 .see(arrival.map(Lead::sent))
                 .see([Lead::wrong(answer)]));
             } else {
@@ -249,7 +253,8 @@ fn stats(trace: &Trace, findings: &mut Findings) -> Judged {
                     "`total` must be the sum of both kinds of delivery".into(),
                     [answer],
                 )
-.about("total").see(leads()));
+                .about("total")
+                .see(leads()));
             }
             // Encoded gossip shows only in a later `read`.
             let is_complete = trace.barrier_after(answer.sent, 1).is_some();
@@ -266,9 +271,9 @@ fn stats(trace: &Trace, findings: &mut Findings) -> Judged {
                         trace.all(&it.arrivals).take(1).chain(trace.all(&it.repeats).take(1))
                     });
                     let copies = copies.filter(|it| it.arrived() < answer.sent);
-                    return Err(
-                        Violation::new(text, [answer].into_iter().chain(copies)).about(field).see(leads())
-                    );
+                    return Err(Violation::new(text, [answer].into_iter().chain(copies))
+                        .about(field)
+                        .see(leads()));
                 }
             }
         }

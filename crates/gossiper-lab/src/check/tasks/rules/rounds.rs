@@ -69,7 +69,8 @@ fn new_count(trace: &Trace, findings: &mut Findings) -> Judged {
                 );
                 let old = sync.values.iter().find(|it| !sync.news.contains(it));
                 let earlier = old.and_then(|it| trace.all(&log.values[it].arrivals).next());
-                return Err(Violation::new(text, earlier.into_iter().chain([sync, answer])).about("new_count"));
+                return Err(Violation::new(text, earlier.into_iter().chain([sync, answer]))
+                    .about("new_count"));
             }
         }
     }
@@ -149,6 +150,7 @@ fn on_request(trace: &Trace, findings: &mut Findings) -> Judged {
         let fanout = fanout(trace, node).unwrap_or(peers.min(1));
         // Each round takes the first K syncs after its request that no earlier round has taken.
         let mut syncs = trace.all(&log.gossip);
+        let mut lacks_syncs = false;
         for (place, &(request, answer)) in rounds.iter().enumerate() {
             findings.cases += 1;
             count(answer, "messages_sent")?;
@@ -177,6 +179,7 @@ fn on_request(trace: &Trace, findings: &mut Findings) -> Judged {
                     );
                     Violation::new(text, [request, answer]).unhandled(trace, request)
                 })?;
+                lacks_syncs = true;
                 break;
             }
         }
@@ -191,7 +194,10 @@ fn on_request(trace: &Trace, findings: &mut Findings) -> Judged {
                 return Err(Violation::new(text, [burst.answer].into_iter().chain(burst.syncs)));
             }
         }
-        different_peers(trace, node, fanout)?;
+        // Two rounds with one peer each would look like one round that has the same peer twice.
+        if !lacks_syncs {
+            different_peers(trace, node, fanout)?;
+        }
     }
     Ok(())
 }
@@ -218,8 +224,15 @@ fn different_peers(trace: &Trace, node: Node, fanout: usize) -> Judged {
         if let Some(sync) =
             group.iter().take(4 * fanout).find(|it| to(it) > group.len().div_ceil(fanout.max(1)))
         {
-            let text = format!("{node} draws {} more than once in one round", sync.to);
-            strikes.add(|| Violation::new(text, group.iter().copied()))?;
+            let text = format!(
+                "{node} reports {fanout} peers for each round, but {} of its {} `gossip_sync` with these values go to {}",
+                to(sync),
+                group.len(),
+                sync.to
+            );
+            strikes.add(|| {
+                Violation::new(text, group.iter().copied().filter(|it| it.to == sync.to))
+            })?;
         }
     }
     Ok(())

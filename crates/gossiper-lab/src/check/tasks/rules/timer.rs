@@ -90,15 +90,20 @@ fn round_sizes(trace: &Trace) -> Judged {
             format!("the timer of {node} sends to {peers}, but `gossip_round` reports {fanout}");
         // Several timers that fire together look like one large round.
         let started = node.node().filter(|_| rounds[0].len() > fanout).map(Lead::Started);
-        return Err(Violation::new(text, rounds[0].iter().copied())
+        let answers = trace.logs.keys().flat_map(|&it| trace.answered(it, "gossip_round"));
+        let reports = answers.map(|it| it.1).filter(|it| it.fields["peers_contacted"] == fanout);
+        let report = reports.min_by_key(|it| it.from != node);
+        return Err(Violation::new(text, report.into_iter().chain(rounds[0].iter().copied()))
             .see([Lead::sent(rounds[0][0])])
             .see(started));
     }
     let mut strikes = Strikes::out_at(WRONG_ROUNDS / 2);
     for round in rounds.iter().filter(|it| it.len() == fanout) {
         if round.iter().map(|it| it.to).collect::<BTreeSet<_>>().len() < fanout {
-            let text =
-                format!("the timer of {} draws a peer more than once in one round", round[0].from);
+            let text = format!(
+                "the timer of {} sends to a peer more than once in one round",
+                round[0].from
+            );
             strikes.add(|| Violation::new(text, round.iter().copied()))?;
         }
     }

@@ -10,6 +10,7 @@ import re
 import sys
 from collections import deque
 from collections.abc import Iterable, Iterator
+from enum import Enum
 from itertools import islice
 from types import FrameType, FunctionType, GetSetDescriptorType, MemberDescriptorType, ModuleType
 from typing import Any
@@ -98,6 +99,12 @@ def show(value: Any, depth: int, most: int) -> str | None:
 
     if value is None or kind is bool:
         return repr(value)
+    if issubclass(kind, Enum):
+        member, owner = fields(value), of_class(kind, "__name__")
+        if type(name := member.get("_name_")) is str:
+            return f"{owner}.{name}"
+        # A combination of flags may have no name.
+        return f"{owner}({inner(member.get('_value_'))})"
     if issubclass(kind, int):
         return int.__repr__(value) if int.bit_length(value) < 128 else "<a huge int>"
     if issubclass(kind, float):
@@ -147,7 +154,7 @@ def is_of_program(kind: type) -> bool:
 
 def has_methods(kind: type) -> bool:
     """An object with methods is usually the node itself, whose fields other paths name."""
-    if not is_of_program(kind) or issubclass(kind, (dict, list, set, tuple, deque)):
+    if not is_of_program(kind) or issubclass(kind, (dict, list, set, tuple, deque, Enum)):
         return False
     members = class_members(kind).items()
     return any(type(it) is FunctionType and name[:1] != "_" for name, it in members)
@@ -165,5 +172,7 @@ def read(frame: FrameType, paths: list[Path]) -> Iterator[tuple[str, Any, str]]:
             if (inner := step(value, key)) is MISSING and type(key) is not str:
                 break
             name, value = name + (f".{key}" if type(key) is str else repr(key)), inner
-        if not has_methods(type(value)) and (text := fitted(value, ROW_CHARS - len(name))):
+        text = None if has_methods(type(value)) else fitted(value, ROW_CHARS - len(name))
+        # `Path.TREE = Path.TREE` would say nothing.
+        if text and text != name:
             yield name, value, text
