@@ -1,31 +1,55 @@
 //! Tests broadcast nodes: clusters under load and faults, checkers, and reports.
 //!
-//! [`check`] plays written dialogues to a node program over its stdin and stdout, and compares its
-//! answers.
+//! The lab has four parts, one for each kind of question:
 //!
-//! [`run`] is a cluster under load and faults, as a state machine. [`process`] hosts it with child
-//! processes in real time, and [`in_memory`] with nodes in memory in virtual time. Neither a run
-//! nor its parts have a clock: [`topology`] gives the nodes neighbors, [`load`] gives the clients
-//! requests, [`network`] carries messages with latency and losses, and [`fault`] plans the faults.
-//! [`history`] records the clients' operations, and [`verdict`] judges them as Maelstrom would.
+//! | part | question | command | start with |
+//! | --- | --- | --- | --- |
+//! | [the checker](#the-checker) | Does this program keep the rules of a task? | `gossiper check` | [`check::run_tasks`] |
+//! | [the black box](#the-black-box) | Does every value arrive, how fast, and at what cost? | `gossiper test`, `compare` | [`run::Run`] |
+//! | [the live cluster](#the-live-cluster) | What happens if I kill this node now? | `gossiper play` | [`process::Cluster`] |
+//! | [the simulator](#the-simulator) | How does gossiper's protocol do on many nodes? | `gossiper sim` | [`simulation`] |
+//!
+//! ```text
+//!  checker    black box    live cluster          simulator
+//!     └───────────┼─────────────┘                    │
+//!      testbed: programs, JSON lines      the core's nodes, in memory
+//!                 └────────────────┬─────────────────┘
+//!                    network, fault, topology, seed
+//! ```
+//!
+//! # The checker
+//!
+//! [`check`] first plays written dialogues to one copy of a program. It then generates scenarios for
+//! several copies, and searches for a run that breaks a rule of a [`check::Task`]. It shrinks that run,
+//! and explains the failure with the messages and, for Python, with the lines of code.
+//!
+//! # The black box
+//!
+//! [`run`] is a cluster under load and faults, as a state machine without a clock. [`process`] hosts a
+//! run with child processes, and [`in_memory`] with nodes in memory. [`load`] gives the clients their
+//! requests, [`history`] records those operations, and [`verdict`] judges them as Maelstrom would.
 //! [`propagation`] computes how fast values spread, and how fast they could have. [`figures`] are
 //! the numbers in the results, [`challenge`] compares them with published limits, and [`report`]
 //! shows a run as one page.
 //!
-//! [`process::Cluster`] has the same network and the same child processes, but nothing happens by
-//! itself: its owner asks, kills, and cuts.
+//! # The live cluster
 //!
-//! The module `testbed` hosts the processes, in real time, or in virtual time for Python programs.
+//! [`process::Cluster`] has the same network and the same child processes, but no load and no verdict.
+//! Its owner sends the requests, kills nodes, and cuts links.
 //!
-//! All three exchange the lines that the private module `lines` describes, and judge a node's lines by
-//! the rules there. `dialect` infers what the messages between nodes mean.
+//! # The simulator
 //!
 //! [`simulation`] plays whole clusters of the core's own nodes in virtual time, without JSON.
-//! [`swarm`] exposes such clusters to random faults and checks every step. Both play in a `world`, which
-//! has the event loop.
+//! [`swarm`] exposes such clusters to random faults, and checks every step.
 //!
-//! [`input`] reads the files that people type or save. `traceback` finds tracebacks and panics in a
-//! node's stderr.
+//! # What the parts share
+//!
+//! [`topology`] gives the nodes neighbors, [`network`] carries messages with latency and losses, and
+//! [`fault`] plans the faults. [`input`] reads the files that people type or save.
+//!
+//! The first three parts also share internal modules. `testbed` hosts the processes in real or virtual
+//! time, and `lines` says which lines a node may print. `dialect` infers what the messages between nodes
+//! mean, `traceback` finds errors in a node's stderr, and `recording` saves a run for the browser.
 //!
 //! The lab talks to nodes in messages, as their neighbors do. It never reaches into the core.
 
