@@ -48,7 +48,7 @@
 //! [`fault`] plans the faults. [`input`] reads the files that people type or save.
 //!
 //! The first three parts also share internal modules. `testbed` hosts the processes in real or virtual
-//! time, and `lines` says which lines a node may print. `dialect` infers what the messages between nodes
+//! time, and `lines` defines what a node may print. `dialect` infers what the messages between nodes
 //! mean, `traceback` finds errors in a node's stderr, and `recording` saves a run for the browser.
 //!
 //! The lab talks to nodes in messages, as their neighbors do. It never reaches into the core.
