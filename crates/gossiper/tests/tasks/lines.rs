@@ -278,7 +278,7 @@ def send(";
     let changes =
         [("def send(", enums), ("len(values) - known", "len(levels) * (way is Way.TREE)")];
     let text =
-        expect("rounds", &changes, &["--samples"], 1, &["way = Way.TREE", "levels = [Level.LOW]"]);
+        expect("rounds", &changes, &["--samples"], 1, &["levels = [Level.LOW]", "way = Way.TREE"]);
     assert!(!text.contains("_value_") && !text.contains("Way.TREE = "), "{text}");
 }
 
