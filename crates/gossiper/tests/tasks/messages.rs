@@ -21,7 +21,6 @@ fn expect(changes: Changes<'_>, flags: &[&str], says: &[&str]) -> Option<String>
     }
     let args = [&["--task=rounds", "--fail-fast", "--no-shrink"], flags].concat();
     let text = on_terminal(&python, ("main.mjs", &program), &args, false);
-    println!("{text}");
     let words: Vec<_> = last_screen(&text).split(' ').filter(|it| !it.is_empty()).collect();
     let mut rest = &*words.join(" ");
     for part in says {
