@@ -61,8 +61,8 @@ def time_bar(row: Row) -> Bar:
 
 
 def messages_bar(row: Row) -> Bar:
-    replies = row.get("empty_replies_per_value", 0)
-    others = row["messages_per_value"] - replies
+    replies = row["empty_replies_per_value"]
+    others = row["other_messages_per_value"]
     return (
         two_digits(others) + (f" + {two_digits(replies)} acks" if replies else ""),
         others,
@@ -118,7 +118,7 @@ def size(rows: list[Row]) -> Picture:
         for (x, y), row in zip(points, series, strict=True):
             picture.dot((x, y), 4, color)
             picture.text((x + offset / 2 + 6, y + offset), two_digits(row["rounds"]), color)
-        picture.text((480, points[-1][1]), name, color, "start bold")
+        picture.text((480, points[-1][1] - 26 * name.count("\n")), name, color, "start bold")
     return picture
 
 
