@@ -1,4 +1,4 @@
-// Lets the built site store drafts and make links, and saves both as a fixture that later releases must open.
+// Lets the built site store drafts, passes, and figures, and make links, and saves them all as a fixture for later releases.
 //
 //   node site/tools/record.js VERSION
 
@@ -24,6 +24,14 @@ try {
   const user = new Visitor(page);
   await page.goto(site.url);
   await page.click("#theme");
+  // The task Fanout gets a pass and two attempts, and the examples get their figures.
+  for (const code of [drafts.fanout.replace("K = 2", "K = 3"), drafts.fanout]) {
+    const { kind, text } = await user.check("fanout", code);
+    if (kind !== "pass") throw new Error(`the example hasn't passed: ${text}`);
+    await user.figures();
+  }
+  await page.click("#examples");
+  const figures = await user.figures();
   const links = [];
   for (const [index, task] of TASK_NAMES.entries()) {
     const [code, seed] = [drafts[task], [1, 7, 0, 999_999_999_999_999][index]];
@@ -40,7 +48,7 @@ try {
     await page.keyboard.press("Escape");
   }
   const storage = await page.evaluate(() => ({ ...localStorage }));
-  writeFileSync(join(SITE, `test/releases/${version}.json`), `${JSON.stringify({ drafts, lastTask: "hybrid", storage, links }, null, 2)}\n`);
+  writeFileSync(join(SITE, `test/releases/${version}.json`), `${JSON.stringify({ drafts, lastTask: "hybrid", passes: ["fanout"], figures, storage, links }, null, 2)}\n`);
 } finally {
   await site.close();
 }

@@ -48,6 +48,8 @@ export class Desk {
     };
     this.#acceptFiles();
     addEventListener("storage", ({ key }) => key === keyOf(this.task) && this.#followOtherTab());
+    // A page that Back restores from the browser's cache may have missed those events.
+    addEventListener("pageshow", () => this.#followOtherTab());
     addEventListener("beforeunload", (event) => (this.#isGuestEdited || this.#drafts.hasUnsaved) && event.preventDefault());
     this.openDraft(this.task);
   }
@@ -110,7 +112,7 @@ export class Desk {
   /** Otherwise, the next key in this tab would overwrite the work of the other tab. */
   #followOtherTab() {
     const code = this.#drafts.load(this.task);
-    if (!this.#isSaving || code === undefined) return;
+    if (!this.#isSaving || code === undefined || code === this.editor.code) return;
     this.#isSaving = false;
     this.editor.replace(code);
     this.#isSaving = true;

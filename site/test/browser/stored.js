@@ -1,0 +1,54 @@
+// What the page finds in the browser's storage: the data of earlier releases, and the work of other tabs.
+
+import assert from "node:assert/strict";
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { readText, SITE } from "../../tools/paths.js";
+import { inOldBrowser, page } from "./support.js";
+
+/** Lets the storage hold only these items for a while. */
+async function withStorage(items, use) {
+  const swap = (items) => {
+    const before = { ...localStorage };
+    localStorage.clear();
+    Object.assign(localStorage, items);
+    return before;
+  };
+  const before = await page.evaluate(swap, items);
+  await use().finally(() => page.evaluate(swap, before));
+}
+
+/** The cells of each row that are shares of the nodes. Every release has written them alike. */
+const sharesIn = (figures) => Object.entries(figures).map(([id, cells]) => [id, cells.filter((it) => it.endsWith("%"))]);
+
+export function stored() {
+  for (const file of readdirSync(join(SITE, "test/releases"))) {
+    const { drafts, passes = [], figures = {}, storage, links } = JSON.parse(readText(SITE, "test/releases", file));
+    test(`the drafts, passes, figures, and a link in ${file} open in the page`, () => withStorage(storage, () => inOldBrowser(links[1].fragment, async (other) => {
+      await other.sees("#guest:not([hidden])", "comes from a link");
+      assert.equal(await other.text(".cm-line"), links[1].code.split("\n")[0]);
+      await other.page.click("#task-failure");
+      assert.equal(await other.text(".cm-content"), drafts.failure.replace("\n", ""));
+      assert.deepEqual(await other.page.$$eval("#tasks [data-passed]", (tabs) => tabs.map((it) => it.id)), passes.map((it) => `task-${it}`));
+      await other.page.click("#task-fanout");
+      const shown = await other.figures();
+      assert.deepEqual(sharesIn(shown), sharesIn(figures));
+      assert.doesNotMatch(await other.text("#figures"), /undefined|NaN|can’t be shown|last edit/);
+      if (file !== "0.8.0.json") return;
+      // That release knew neither the empty replies, nor whether the nodes had fallen silent.
+      assert.deepEqual([shown.fanout[2], shown.fanout[4]], ["not in the run", "28 in all"]);
+      assert.ok(await other.page.$("#measure:not([hidden])"));
+    })));
+  }
+
+  test("a page that Back restores shows the newer draft, although it got no storage event", () => withStorage({ "gossiper-task": "rounds" }, () => inOldBrowser("", async (other) => {
+    await other.paste("older = 1");
+    // A page gets no event for its own writes, just as a page in Firefox's cache gets none for another tab's.
+    await other.page.evaluate(() => {
+      localStorage["gossiper-draft-rounds"] = JSON.stringify({ version: 1, code: "newer = 2" });
+      dispatchEvent(new PageTransitionEvent("pageshow", { persisted: true }));
+    });
+    assert.equal(await other.text(".cm-content"), "newer = 2");
+  })));
+}
