@@ -57,7 +57,7 @@ def exports(released: Path) -> Iterator[bytes]:
 
 
 def recordings(released: Path) -> Iterator[bytes]:
-    return (it.read_bytes() for it in [ROOT / "site/intro.play", *released.rglob("*.play")])
+    return (it.read_bytes() for it in [ROOT / "site/story/halfway.play", *released.rglob("*.play")])
 
 
 def write_packets(folder: Path) -> None:

@@ -16,7 +16,7 @@ declare module "built:*.wasm" {
 }
 
 declare module "built:files.json" {
-  type Name = "python" | "library" | "gossiper" | "worker" | "intro" | "sandbox" | "stage";
+  type Name = "python" | "library" | "gossiper" | "worker" | "story" | "sandbox" | "stage";
   const files: Record<Name, { url: string; bytes: number }>;
   export default files;
 }
@@ -67,7 +67,7 @@ declare module "play:state.js" {
     now: number;
     nodes: { name: string; stderr: { at: number; line: string }[]; crashes: { at: number; text: string }[] }[];
     network(time: number): { loss: number; latency: number };
-    messages: { at: number; role: string }[];
+    messages: { at: number; role: string; values: string[] }[];
     byId: Map<number | undefined, { source?: { number: number } }>;
   }
   export const state: {

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { EXPORTS, trampolineIn } from "../src/machine/cpython.js";
 import { bundle, PLAY } from "./bundle.js";
 import { buildManual } from "./manual.js";
-import { compressed, gate, intro, library, licenses, sha256, workbench } from "./parts.js";
+import { compressed, gate, library, licenses, sha256, story, workbench } from "./parts.js";
 import { PUBLIC, PYODIDE, readText, ROOT, SITE } from "./paths.js";
 import { allSteps } from "./steps.js";
 import { withOnlyExports } from "./wasm.js";
@@ -65,7 +65,7 @@ const files = {
   library: add("library.bin", await compressed(await library())),
   gossiper: add("gossiper.bin", await compressed(program)),
   worker: add("worker.js", await bundle("worker/main.js", { "gate.wasm": await gate(), "trampoline.wasm": trampoline })),
-  intro: add("intro.json", await intro(program)),
+  story: add("story.json", await story(program)),
   sandbox: add("sandbox.html", await sandboxPage()),
   stage: add("stage.html", await stagePage()),
 };
@@ -75,6 +75,7 @@ site.set("index.html", filled(readText(SITE, "src/page/index.html"), {
   "{{policy}}": POLICY,
   "{{version}}": /^version = "(.*)"/m.exec(readText(ROOT, "Cargo.toml"))?.[1] ?? "",
   "{{logo}}": add("logo.svg", readText(SITE, "src/page/logo.svg")).url,
+  "{{load}}": add("load.svg", readText(ROOT, "docs/learn/figures/load.svg")).url,
   "{{style}}": add("page.css", await bundle("page/page.css")).url,
   "{{script}}": add("page.js", await bundle("page/main.js", { "files.json": JSON.stringify(files), "steps.json": JSON.stringify(steps) })).url,
 }));

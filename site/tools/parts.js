@@ -7,6 +7,7 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { File, OpenFile, PreopenDirectory, WASI } from "@bjorn3/browser_wasi_shim";
+import { SESSIONS } from "../src/page/scenes.js";
 import { decode } from "../src/text.js";
 import { ASSETS } from "./bundle.js";
 import { PYODIDE, readText, ROOT, SITE, WORK } from "./paths.js";
@@ -58,15 +59,22 @@ export function gate() {
   return cached(text, async () => (await (await import("wabt")).default()).parseWat("gate.wat", text).toBinary({}).buffer);
 }
 
-/** The opening animation. The workbench gives the messages of a saved session their meanings. @param {Uint8Array<ArrayBuffer>} program */
-export async function intro(program) {
+/** The recordings of the story, by name, as JSON. @param {Uint8Array<ArrayBuffer>} program */
+export async function story(program) {
+  const module = await WebAssembly.compile(program);
+  const recordings = SESSIONS.map(async ({ name }) => [name, await recording(module, `${name}.play`)]);
+  return JSON.stringify(Object.fromEntries(await Promise.all(recordings)));
+}
+
+/** The workbench gives the messages of a saved session their meanings. @param {WebAssembly.Module} program @param {string} name */
+async function recording(program, name) {
   const output = new File([]);
-  const folder = new PreopenDirectory("/", new Map([["intro.play", new File(readFileSync(join(SITE, "intro.play")))]]));
+  const folder = new PreopenDirectory("/", new Map([[name, new File(readFileSync(join(SITE, "story", name)))]]));
   const files = [new File([]), output, output].map((it) => new OpenFile(it));
-  const system = new WASI(["gossiper", "recording", "intro.play"], [], [...files, folder], { debug: false });
-  const { instance } = await WebAssembly.instantiate(program, { wasi_snapshot_preview1: system.wasiImport });
+  const system = new WASI(["gossiper", "recording", name], [], [...files, folder], { debug: false });
+  const instance = await WebAssembly.instantiate(program, { wasi_snapshot_preview1: system.wasiImport });
   if (system.start(/** @type {any} */ (instance)) !== 0) throw new Error(decode(output.data));
-  return output.data;
+  return JSON.parse(decode(output.data));
 }
 
 /** The licenses of gossiper, of Pyodide, and of all packages and crates in the site. */

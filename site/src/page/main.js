@@ -4,44 +4,33 @@ import { startTheme } from "play:report.js";
 import { messageOf } from "../text.js";
 import { Desk } from "./desk.js";
 import { byId, inputById, notify, showDialog, unfold } from "./dom.js";
-import { download, downloadRuntime } from "./downloads.js";
+import { downloadRuntime } from "./downloads.js";
 import { Jobs } from "./jobs.js";
 import { pack, taskIn, unpack } from "./link.js";
 import { Measurements } from "./measurements.js";
 import { Runner } from "./runner.js";
 import { openSandbox } from "./sandbox.js";
+import { Story } from "./story.js";
 import { parseSeed } from "./submission.js";
 import { TASKS } from "./tasks.js";
-import { closeIntro, loadStage, openTheater, recorded } from "./theater.js";
 
 /** @import { Submission } from "../protocol.js" */
 
 startTheme();
 const hasJspi = typeof WebAssembly === "object" && "Suspending" in WebAssembly;
-/** The opening animation runs until the user edits, runs, or measures a program, and doesn't return. */
-let isWelcome = true;
 let seed = 1;
 const desk = new Desk();
+const story = new Story();
+const storyLoaded = story.open();
 const runner = hasJspi ? startRunner() : refuseBrowser();
 const measurements = new Measurements(runner, desk);
 const jobs = new Jobs(runner, desk, measurements);
-
-async function showIntro() {
-  const [intro] = await Promise.all([download("intro").then((it) => it.text()), loadStage().catch(() => {})]);
-  if (isWelcome) await openTheater({ mode: "intro", fetch: recorded(intro) });
-}
-
-function endWelcome() {
-  isWelcome = false;
-  byId("welcome").hidden = true;
-  closeIntro();
-}
 
 /** Shows what is known about the program that the editor has opened. A solved task needs its figures more than its steps. */
 function showOpened() {
   measurements.onOpen();
   unfold("task", !measurements.isSolved);
-  if (!byId("figures").hidden) endWelcome();
+  if (!byId("figures").hidden) story.close();
 }
 
 /** @param {number} next */
@@ -56,14 +45,13 @@ function refuseBrowser() {
   byId("unsupported").append(byId("install-steps").cloneNode(true));
   byId("loading").hidden = true;
   for (const id of ["check", "play", "try-own", "try-solution", "try-examples", "examples", "measure"]) inputById(id).disabled = true;
-  showIntro();
   return new Promise(() => {});
 }
 
 async function startRunner() {
   try {
-    // On a slow network, the large files would hold up the animation.
-    await Promise.race([showIntro(), new Promise((go) => setTimeout(go, 3000))]);
+    // On a slow network, the large files would hold up the story.
+    await Promise.race([storyLoaded, new Promise((go) => setTimeout(go, 3000))]);
     const onProgress = (/** @type {number} */ share) => byId("loaded").setAttribute("value", `${share}`);
     const [{ script, downloads }, startWorker] = await Promise.all([downloadRuntime(onProgress), openSandbox()]);
     byId("loading-text").textContent = "Starting Python";
@@ -78,7 +66,7 @@ async function startRunner() {
 /** @param {string} id @param {(submission: Submission) => unknown} use */
 function onSubmit(id, use) {
   byId(id).onclick = () => {
-    endWelcome();
+    story.close();
     use({ code: desk.editor.code, task: desk.task, seed });
   };
 }
@@ -117,7 +105,7 @@ async function copyLink() {
 
 runner.catch((error) => notify(`Python hasn’t started: ${messageOf(error)}. Reload the page to try again.`));
 desk.onEdit = () => {
-  endWelcome();
+  story.close();
   jobs.onEdit();
   measurements.onEdit();
 };
@@ -126,8 +114,18 @@ desk.onOpen = () => {
   history.replaceState(null, "", location.pathname + location.search);
   // A link's seed must not stick to the user's own drafts.
   setSeed(1);
-  if (!isWelcome) jobs.clear();
+  if (!story.isOpen) jobs.clear();
   showOpened();
+};
+story.onLeave = () => {
+  unfold("task", !measurements.isSolved);
+  byId("task").querySelector("summary")?.focus();
+};
+byId("why").onclick = () => {
+  jobs.clear();
+  unfold("task", false);
+  story.open();
+  byId("story-next").focus();
 };
 onSubmit("check", (it) => jobs.check(it));
 onSubmit("play", (it) => jobs.play(it, "Each node runs your program"));

@@ -52,6 +52,7 @@ export class Measurements {
     byId("measure").onclick = () => this.#measureMissing();
     byId("examples").onclick = () => this.showExamples(!this.#attempts.showsExamples);
     addEventListener("storage", ({ key }) => (key?.startsWith("gossiper-draft-") ? this.onEdit() : this.show()));
+    addEventListener("pageshow", ({ persisted }) => persisted && this.show());
   }
 
   get isRunning() {
@@ -193,6 +194,7 @@ export class Measurements {
     byId("beyond").hidden = !hasOwn || Boolean(following);
     byId("try").hidden = !main;
     byId("question").textContent = questionOf(task);
+    byId("answer").setAttribute("href", `${TASKS[task].section}#try-this`);
     try {
       byId("reading").textContent = main ? readingOf(task, main.comparison, wordsOf) : "";
       this.#figures.show(byId("figures").hidden ? [] : entries);

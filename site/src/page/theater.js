@@ -7,7 +7,7 @@ import { download } from "./downloads.js";
 
 /**
  * @typedef {object} Show
- * @property {"intro" | "failure" | "live"} mode
+ * @property {"story" | "failure" | "live"} mode
  * @property {(url: string, options?: { method?: string, body?: string }) => Promise<Response>} fetch
  * @property {string} [command] The first command of a live cluster.
  * @property {(line: number | undefined) => void} [onLine] Gets the line of each message that the user selects.
@@ -41,9 +41,6 @@ export function closeTheater() {
   frame = undefined;
   delete byId("theater").dataset.mode;
 }
-
-/** Ends the opening animation, and leaves any other show alone. */
-export const closeIntro = () => byId("theater").dataset.mode === "intro" && closeTheater();
 
 /** @param {Show} show */
 export async function openTheater(show) {

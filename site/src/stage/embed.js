@@ -31,13 +31,15 @@ function rewind() {
   change({ t: Math.max(0, (first?.at ?? 0) - 1), isPlaying: true });
 }
 
-function startIntro() {
+/** A scene plays once, and its outcome stays. Whoever has asked for less motion sees only the outcome. */
+function startStory() {
   const isCalm = matchMedia("(prefers-reduced-motion: reduce)").matches;
-  onShown(() => {
-    rewind();
-    change({ t: state.t + 50, isPlaying: !isCalm });
+  onShown(() => change(isCalm ? { t: state.trace?.now } : { isPlaying: true }));
+  // A recording begins with the start of the nodes, and a scene with the broadcast.
+  onRefresh(() => {
+    const t = (state.trace?.messages.find((it) => it.values.length > 0)?.at ?? 0) - 1;
+    if (state.t < t) change({ t });
   });
-  onRefresh(() => state.t >= (state.trace?.now ?? 0) && rewind());
   byId("nodes").inert = byId("canvas").inert = true;
   byId("theater").append(byId("pause"));
 }
@@ -106,4 +108,4 @@ async function fetchOrSave(url, options) {
 session.fetch = fetchOrSave;
 document.body.dataset.mode = show.mode;
 addEventListener("keydown", (event) => show.mode !== "live" && LIVE_KEYS.test(event.key) && event.stopPropagation(), true);
-({ intro: startIntro, failure: startFailure, live: startLive })[show.mode]();
+({ story: startStory, failure: startFailure, live: startLive })[show.mode]();

@@ -1,18 +1,15 @@
 import assert from "node:assert/strict";
-import { readdirSync } from "node:fs";
-import { join } from "node:path";
 import { test } from "node:test";
-import { readText, SITE } from "../../tools/paths.js";
 import { inOldBrowser, page, user } from "./support.js";
 
 const shown = () => user.text(".cm-content");
 
 export function editing() {
   test("the page opens on a moving cluster and on the starter", async () => {
-    await user.sees("#values", "at 7 of 7 nodes", await user.stage());
+    await user.sees("#values", "at 16 of 16 nodes", await user.stage());
     assert.match(await shown(), /A starter.*press Check/);
     await user.paste("edited = 1");
-    assert.equal(await page.$("#theater iframe"), null);
+    assert.equal(await page.$("#theater iframe, #story:not([hidden])"), null);
   });
 
   test("each task keeps its undo history", async () => {
@@ -92,19 +89,6 @@ export function editing() {
     });
     await user.sees(".cm-content", "second = 2");
   });
-
-  for (const file of readdirSync(join(SITE, "test/releases"))) {
-    test(`the drafts and a link in ${file} open in the page`, async () => {
-      const { drafts, storage, links } = JSON.parse(readText(SITE, "test/releases", file));
-      await page.evaluate((items) => Object.assign(localStorage, items), storage);
-      await inOldBrowser(links[1].fragment, async (other) => {
-        await other.sees("#guest:not([hidden])", "comes from a link");
-        assert.equal(await other.text(".cm-line"), links[1].code.split("\n")[0]);
-        await other.page.click("#task-failure");
-        assert.equal(await other.text(".cm-content"), drafts.failure.replace("\n", ""));
-      });
-    });
-  }
 
   test("a shared program leaves the draft alone, and runs only after a click", async () => {
     await page.click("#task-hybrid");

@@ -35,6 +35,18 @@ export function laptop() {
     await page.click("#leave");
   });
 
+  test("on a laptop, the story and its buttons are in sight below the first task's steps", async () => {
+    await page.click("#task-fanout");
+    await page.click("#starter");
+    await page.click("#why");
+    await page.click("#idea");
+    await user.stage();
+    await expectInSight("#steps", "#theater", "#story");
+    await expectAccessible();
+    await page.click("#story-close");
+    await page.click("#leave");
+  });
+
   test("on a laptop, the figures, the question, and the next task are in sight", async () => {
     await expectVerdict("fanout", example("fanout", ["K = 2", "K = 3"]), "pass", /Passed/i);
     await user.figures();
