@@ -31,7 +31,7 @@ function rewind() {
   change({ t: Math.max(0, (first?.at ?? 0) - 1), isPlaying: true });
 }
 
-/** A scene plays once, and its outcome stays. Whoever has asked for less motion sees only the outcome. */
+/** A scene plays once, and its outcome stays. A user who has asked for less motion sees only the outcome. */
 function startStory() {
   const isCalm = matchMedia("(prefers-reduced-motion: reduce)").matches;
   onShown(() => change(isCalm ? { t: state.trace?.now } : { isPlaying: true }));

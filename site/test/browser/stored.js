@@ -1,4 +1,4 @@
-// What the page finds in the browser's storage: the data of earlier releases, and the work of other tabs.
+// The browser's storage may hold the data of earlier releases, and the work of other tabs.
 
 import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";

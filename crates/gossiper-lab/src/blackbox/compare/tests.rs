@@ -213,7 +213,7 @@ fn only_nodes_that_have_stopped_are_silent() {
         let hybrid = Node { pushes: true, ..gossip(interval_ms) };
         assert!(row(&design(), SPLIT, &hybrid).still_sending, "{interval_ms}");
     }
-    // These nodes haven't begun to send, and the tree's first messages are still under way.
+    // These nodes haven't sent anything yet, and the tree's first messages are still under way.
     assert!(row(&design(), CALM, &gossip(20_000)).still_sending);
     assert!(!play(&Design { latency_ms: 9000, ..design() }, CALM, &tree(), 1).unwrap().is_silent);
 }

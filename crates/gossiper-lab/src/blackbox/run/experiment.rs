@@ -35,7 +35,7 @@ pub(super) struct Experiment {
     traffic: Traffic,
 }
 
-/// What the journal's totals don't say about the messages between nodes.
+/// The facts about messages between nodes that the journal's totals lack.
 #[derive(Clone, Copy, Debug, Default)]
 struct Traffic {
     /// The replies that showed no value which their receiver lacked.
