@@ -195,7 +195,7 @@ function makeDiagram(model, clients) {
     const arrivals = run.arrivals.find((one) => one.value === value) || null;
     followed = value === null ? null : { value, arrivals, ...model.naming(value) };
     controls.value.value = value === null ? "" : String(value);
-    const words = followed && storyOf(followed, model);
+    const words = followed && storyOf(followed);
     story.hidden = !words;
     story.textContent = words || "";
     if (followed && withView) {

@@ -124,8 +124,8 @@ function ownLoss({ node, at_ms }) {
   return `${nameOf(node)} got it from a client, but its last read lacks it.`;
 }
 
-/** How a followed value spread, and why it didn’t reach some nodes. */
-function storyOf({ value, arrivals, found }, model) {
+/** How a followed value spread. The evidence below the verdict says why a value got stuck. */
+function storyOf({ value, arrivals }) {
   const known = knownValue(value);
   if (!known) return null;
   const start = `Value ${value} was broadcast on ${nameOf(known.node)} at ${moment(known.at_ms / 1000)}.`;
@@ -137,16 +137,5 @@ function storyOf({ value, arrivals, found }, model) {
   if (missing.length < lacking.length) told.push(ownLoss(known));
   if (!missing.length) return told.join(" ");
   told.push(`${nodeList(missing)} never had it.`);
-  // This takes all messages, and some pages have only a part.
-  if (model.length === run.traffic.total && !run.sample.bodies_left_out) {
-    const to = (node) => [...found.keys()].filter((at) => found[at] && model.dest[at] === node);
-    const unsent = missing.filter((node) => !to(node).length);
-    const dropped = missing.filter((node) => to(node).length && to(node).every((at) => isDropped(model, at)));
-    if (unsent.length === missing.length) return [...told.slice(0, -1), `${nodeList(missing)} never had it, because no node sent it there.`].join(" ");
-    if (dropped.length) told.push(`Every message that carried it to ${nodeList(dropped)} was dropped, and none was sent after that.`);
-    if (unsent.length) told.push(`No node sent it to ${nodeList(unsent)}.`);
-    const ignored = missing.filter((node) => !unsent.includes(node) && !dropped.includes(node));
-    if (ignored.length) told.push(`It was sent to ${nodeList(ignored)}, but reads there don’t return it.`);
-  }
   return told.join(" ");
 }

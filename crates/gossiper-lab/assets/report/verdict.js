@@ -49,7 +49,7 @@ function success() {
   if (missed.length) {
     const names = listed(missed.map((limit) => `the ${limit.what}`));
     const verb = missed.length > 1 || missed[0].what.startsWith("messages") ? "are" : "is";
-    return `No value was lost, but ${names} ${verb} not below the limit. ${results.challenge.advice.join(" ")}`;
+    return `No value was lost, but ${names} ${verb} not below the limit. ${run.evidence ? "" : results.challenge.advice.join(" ")}`;
   }
   const { never_read, orphaned } = results.set;
   const parts = [];
@@ -71,11 +71,32 @@ function reasonItem(reason, place) {
   );
 }
 
+/** The failure’s story, as the terminal tells it: blocks of rows, and then sentences, the headline last. */
+function evidenceBox(cause) {
+  const blocks = run.evidence.trimEnd().split("\n\n");
+  const sentences = blocks.pop().split("\n");
+  // A cause with several lines quotes the log itself.
+  const rows = blocks.filter((block) => !(cause.includes("\n") && block.startsWith("From the stderr")));
+  const item = (sentence, place) => {
+    const made = reasonItem(sentence, 1);
+    made.classList.toggle("headline", place === sentences.length - 1);
+    return cause.includes(sentence) ? null : made;
+  };
+  return el(
+    "div",
+    { class: "evidence", id: "evidence" },
+    rows.length ? el("pre", { tabindex: "0", role: "region", "aria-label": "The evidence" }, rows.join("\n\n")) : null,
+    el("ul", {}, sentences.map(item)),
+  );
+}
+
 /** A button that shows one value’s way through the cluster. */
 function suspectButton() {
   // In a run that was cut short, values may still have been on their way.
   // After a traceback, the route of a value is a symptom.
   if (!suspect || !hasDiagram || ending || hasTraceback) return null;
+  // The slowest value says nothing about too many messages.
+  if (results.valid && missed.length && missed.every((limit) => !limit.unit)) return null;
   const { value, isStuck } = suspect;
   const follow = run.values.named ? `Follow value ${value}` : `Follow the most delayed value, ${value}`;
   const text = isStuck ? `See where value ${value} got stuck` : follow;
@@ -101,8 +122,9 @@ function showVerdict() {
   const sentences = [...results.reasons];
   // A traceback comes first, also in a valid run.
   if (results.valid) sentences.splice(hasTraceback ? 1 : 0, 0, success());
-  const [cause, ...others] = sentences.map(reasonItem);
+  const [cause, ...others] = sentences.filter((it, place) => !place || !run.evidence.includes(it)).map(reasonItem);
   panel.append(cause);
+  if (run.evidence) panel.append(evidenceBox(sentences[0]));
   const button = suspectButton();
   if (button) panel.append(button);
   if (others.length) panel.append(el("ul", { class: "reasons" }, others));

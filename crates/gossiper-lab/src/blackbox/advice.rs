@@ -2,27 +2,29 @@
 
 use std::time::Duration;
 
-use crate::challenge::LimitOutcome;
-use crate::run::{Measured, Path, Usage};
 use crate::text::counted;
 
-const SEND_ONCE: &str =
+pub(crate) const SEND_ONCE: &str =
     "To save messages, send each node a value only once: let values follow a tree.";
 const SEND_ONCE_IN_BATCHES: &str =
     "To save messages, send each node a value only once, and several values in one message.";
-const SEND_LESS_OFTEN: &str = "To save messages, send them less often, or to fewer nodes.";
-const BATCH: &str = "To save messages, send several values in one message.";
-const FEWER_REPLIES: &str =
+pub(crate) const SEND_LESS_OFTEN: &str =
+    "To save messages, send batches less often, or to fewer nodes.";
+pub(crate) const BATCH: &str = "To save messages, send several values in one message.";
+pub(crate) const FEWER_REPLIES: &str =
     "To save messages, send fewer without values: one acknowledgement can cover several messages.";
+pub(crate) const WAIT_LONGER: &str =
+    "To save messages, wait longer than a round trip before you send a value again.";
+pub(crate) const STOP_REPEATING: &str =
+    "To save messages, send a peer only the values that it hasn't acknowledged.";
+pub(crate) const SKIP_THE_SENDER: &str =
+    "To save messages, don't send a value back to the node that it came from.";
+pub(crate) const FEWER_EMPTY: &str =
+    "To save messages, send those without values less often, or not at all.";
 const FEWER_HOPS: &str = "To be faster, let values take fewer hops: instead of the neighbors from \
                           `topology`, a node can choose its own.";
 const SHORTER_WAITS: &str = "To be faster, let values wait less in your nodes: send batches and rounds at shorter intervals.";
 
-/// From these figures on, a node gets too many copies, messages count as batches, and too many of
-/// them have no values.
-const COPIES_MANY: f64 = 1.5;
-const BATCH_MIN: f64 = 2.0;
-const OVERHEAD_HIGH: f64 = 1.0 / 3.0;
 /// A star has paths of two hops. Only sending every value to every node has shorter ones.
 const HOPS_FEW: u32 = 2;
 
@@ -42,57 +44,31 @@ impl Concern {
             Self::MedianLatency | Self::MaximumLatency => FEWER_HOPS,
         }
     }
+}
 
-    /// How to get below this limit, which the run has missed.
-    pub(crate) fn advice(self, limit: &LimitOutcome, measured: &Measured) -> Vec<&'static str> {
-        let limit = Duration::from_secs_f64(limit.limit / 1000.0);
-        match self {
-            Self::Messages => on_messages(measured.usage),
-            Self::MedianLatency => on_latency(measured.median, measured.lag, limit),
-            Self::MaximumLatency => on_latency(measured.slowest, measured.lag, limit),
-        }
-    }
+/// The way of a value to the node that got it last.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Path {
+    pub(crate) hops: u32,
+    /// The time in the network, and the time in nodes.
+    pub(crate) transit: Duration,
+    pub(crate) wait: Duration,
+}
 
-    /// The measurement that the advice rests on.
-    pub(crate) fn evidence(self, measured: &Measured) -> String {
-        let (which, Path { hops, transit, wait }) = match self {
-            Self::MedianLatency => ("median", measured.median),
-            Self::MaximumLatency => ("slowest", measured.slowest),
-            Self::Messages => {
-                let Usage { copies, batch, overhead } = measured.usage;
-                return format!(
-                    "A node is sent each value {copies:.1} times, with {batch:.1} values per message. \
-                     {:.0} % of all messages are replies, or have no value.",
-                    100.0 * overhead
-                );
-            }
-        };
+impl Path {
+    /// The measurement that advice on latency rests on. `which` is "median" or "slowest".
+    pub(crate) fn sentence(self, which: &str) -> String {
         format!(
             "The {which} value takes {} to its last node: {} ms in the network, and {} ms waiting in nodes.",
-            counted(hops as usize, "hop"),
-            transit.as_millis(),
-            wait.as_millis()
+            counted(self.hops as usize, "hop"),
+            self.transit.as_millis(),
+            self.wait.as_millis()
         )
     }
 }
 
-fn on_messages(Usage { copies, batch, overhead }: Usage) -> Vec<&'static str> {
-    let mut advice = Vec::new();
-    if batch >= BATCH_MIN {
-        advice.push(SEND_LESS_OFTEN);
-    } else if copies >= COPIES_MANY {
-        advice.extend([SEND_ONCE, BATCH]);
-    } else {
-        advice.push(BATCH);
-    }
-    if overhead >= OVERHEAD_HIGH {
-        advice.push(FEWER_REPLIES);
-    }
-    advice
-}
-
 /// Names each part of a path that takes a large share of the limit.
-fn on_latency(path: Path, lag: Duration, limit: Duration) -> Vec<&'static str> {
+pub(crate) fn on_latency(path: Path, lag: Duration, limit: Duration) -> Vec<&'static str> {
     let mut advice = Vec::new();
     if path.hops > HOPS_FEW && path.transit > limit / 2 {
         advice.push(FEWER_HOPS);

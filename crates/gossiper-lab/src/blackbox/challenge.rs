@@ -15,7 +15,7 @@ use serde::Serialize;
 pub use self::partition::Partition;
 use super::advice::Concern;
 use crate::figures::Figures;
-use crate::run::{Measured, QUIET};
+use crate::run::QUIET;
 use crate::verdict::Verdict;
 
 /// A challenge.
@@ -228,20 +228,6 @@ impl Challenge {
             deviations,
             advice: Vec::new(),
         }
-    }
-
-    /// Adds advice on each limit that a run has missed. Returns the measurements that it rests on.
-    pub(crate) fn advise(self, outcome: &mut Outcome, measured: &Measured) -> Vec<String> {
-        let mut evidence = Vec::new();
-        for (concern, result) in self.missed(&outcome.limits) {
-            evidence.push(concern.evidence(measured));
-            for advice in concern.advice(result, measured) {
-                if !outcome.advice.contains(&advice) {
-                    outcome.advice.push(advice);
-                }
-            }
-        }
-        evidence
     }
 
     /// The results that have missed their limits, and what each is about.

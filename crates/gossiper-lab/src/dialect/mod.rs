@@ -5,7 +5,7 @@
 //!
 //! | question | answered by |
 //! | --- | --- |
-//! | Which values does a message carry? | `values`, from a `scan` of its bytes |
+//! | Which values does a message carry? | `values`, from a `scan` of its bytes; `payload` for the story of a failed `test` |
 //! | Is it a push, gossip, or a reply? | `Dialect::role`, from its `words` and from the `evidence` of earlier messages |
 //! | Does a push follow the tree, and is it a duplicate? | the [`Observer`], which follows a stream of events |
 //!
@@ -14,6 +14,7 @@
 mod evidence;
 mod meaning;
 mod observer;
+mod payload;
 mod scan;
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,7 @@ use serde_json::Value as Json;
 pub(crate) use self::evidence::{Evidence, TIMEOUT};
 pub use self::meaning::{Form, Meaning, Route, Seen};
 pub use self::observer::Observer;
+pub(crate) use self::payload::Payload;
 use self::values::Values;
 pub use self::values::listed;
 pub(crate) use self::values::{Value, mentions, numbers};

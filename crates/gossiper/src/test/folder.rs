@@ -10,8 +10,15 @@ use gossiper_lab::testbed::os::link_folder;
 /// The folder for all runs, as in Maelstrom.
 const STORE: &str = "store";
 /// The files of a run, besides the nodes' logs.
-const FILES: [&str; 6] =
-    ["results.json", "history.jsonl", "net.jsonl", "values.jsonl", "faults.jsonl", "report.html"];
+const FILES: [&str; 7] = [
+    "results.json",
+    "history.jsonl",
+    "net.jsonl",
+    "values.jsonl",
+    "faults.jsonl",
+    "evidence.txt",
+    "report.html",
+];
 
 /// A run's folder.
 #[derive(Debug)]

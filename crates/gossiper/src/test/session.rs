@@ -101,6 +101,7 @@ impl Played {
         let folder = self.folder.path();
         self.results.write_with_clock(folder, args.clock.clock()).map_err(crash)?;
         self.files.write(folder).map_err(crash)?;
+        self.files.write_evidence(&self.results, folder).map_err(crash)?;
         // Without a report, there are still the results.
         if let Err(error) = report::write(folder) {
             say_err(&format!("there is no report: {error}"));

@@ -1,17 +1,18 @@
 //! The texts that `gossiper test` prints before and after a run.
 
 use std::fmt::Write as _;
+use std::io::{IsTerminal as _, stdout};
 use std::path::Path;
 
 use anstyle::AnsiColor;
-use gossiper_lab::challenge::LimitOutcome;
 use gossiper_lab::figures::{Ops, Quantiles};
-use gossiper_lab::run::{About, Results, Run, RunConfig};
+use gossiper_lab::run::{About, Files, Results, RunConfig};
 use gossiper_lab::testbed::Clock;
-use gossiper_lab::text::{counted, cut};
-use gossiper_lab::verdict::{Misconduct, Verdict};
+use gossiper_lab::text::counted;
+use gossiper_lab::verdict::Verdict;
 
 use super::challenge::WorkloadArg;
+use super::outcome;
 
 /// Describes the run before it starts, beginning with its seed.
 pub(super) fn head(
@@ -42,42 +43,69 @@ pub(super) fn head(
     text
 }
 
-/// The nodes that made a mistake or didn't answer, with their last lines of stderr, which may tell
-/// why. For a node that ended the run or wrote a traceback, a reason already quotes what matters.
-pub(super) fn suspects(run: &Run, last_lines: &[String]) -> Vec<(String, Vec<String>)> {
-    let cases = run.misconducts().list();
-    let with_tracebacks = run.nodes_with_tracebacks();
-    let nodes = run.config().nodes.iter().zip(last_lines).zip(run.unanswered()).enumerate();
-    nodes
-        .filter(|&(place, ((node, _), &unanswered))| {
-            let mut own = cases.iter().filter(|case| case.node() == node).peekable();
-            (unanswered > 0 || own.peek().is_some())
-                && run.blamed() != Some(place)
-                && !with_tracebacks.contains(node)
-                && !own.any(Misconduct::is_crash)
-        })
-        .map(|(_, ((node, last_lines), _))| {
-            let lines = last_lines.lines().filter(|line| !line.trim().is_empty());
-            let mut lines: Vec<String> = lines.map(|line| cut(line, STDERR_CHARS_MAX)).collect();
-            lines.drain(..lines.len().saturating_sub(STDERR_LINES_MAX));
-            (node.clone(), lines)
-        })
-        .filter(|(_, lines)| !lines.is_empty())
-        .take(STDERR_NODES_MAX)
-        .collect()
+/// Why a run failed, in at most this many rows: the evidence, and then the headline.
+pub(super) fn failure(results: &Results, files: &Files, rows: usize) -> String {
+    files.failure(results, rows)
+}
+
+/// The end of a run's output, whose last lines are `after`.
+///
+/// A failure ends with one screen that has the verdict and the evidence. A terminal gets only that
+/// screen. A pipe first gets all reasons and figures, which scripts read.
+pub(super) fn tail(results: &Results, files: &Files, folder: &Path, after: &str) -> String {
+    let report = folder.join("report.html");
+    let end = format!("\nrepeat  {}\nreport  {}\n{after}", results.plan.command, report.display());
+    let end = end.trim_end();
+    let run = results.figures.valid;
+    let of_challenge = results.challenge.as_ref().and_then(|it| it.verdict(run));
+    let whole = reasons_and_figures(results, files);
+    let is_enough = !files.has_evidence(results) && height(&whole) + height(end) <= ROWS;
+    if of_challenge.unwrap_or(run) != Verdict::Invalid || is_enough {
+        return whole + end;
+    }
+    let (mut before, mut heading) = (String::new(), String::new());
+    if stdout().is_terminal() {
+        heading = outcome::lines(results, files);
+        heading.pop();
+        if run == Verdict::Invalid {
+            // The limits of an invalid run don't matter.
+            heading.truncate(heading.find('\n').map_or(0, |end| end + 1));
+            let _ = writeln!(heading, "{}", colored(run, "INVALID"));
+        }
+    } else {
+        before = whole;
+        let _ = writeln!(heading, "{} {}", colored(Verdict::Invalid, "FAIL"), subject(results));
+    }
+    let rows = ROWS.saturating_sub(height(&heading) + height(end) + 1);
+    format!("{before}\n{heading}\n{}\n{end}", failure(results, files, rows))
+}
+
+/// The challenge of a failed run, and what the run has missed.
+fn subject(results: &Results) -> String {
+    let invalid = "the run is INVALID";
+    let Some(challenge) = results.challenge.as_ref().filter(|it| it.deviations.is_empty()) else {
+        return format!("{}: {invalid}", results.plan.workload);
+    };
+    let missed = challenge.limits.iter().filter(|it| !it.passed);
+    let missed =
+        missed.map(|it| format!("{} {} (limit {})", it.what, outcome::measured(it), it.limit));
+    match results.figures.valid {
+        Verdict::Valid => format!("{}: {}", challenge.name, missed.collect::<Vec<_>>().join(", ")),
+        _ => format!("{}: {invalid}", challenge.name),
+    }
+}
+
+/// The rows that a text takes on the screen.
+fn height(text: &str) -> usize {
+    let plain = anstream::adapter::strip_str(text).to_string();
+    plain.lines().map(|line| line.chars().count().div_ceil(COLUMNS).max(1)).sum()
 }
 
 /// The verdict, its reasons, and the figures.
-pub(super) fn tail(
-    results: &Results,
-    files: &gossiper_lab::run::Files,
-    folder: &Path,
-    after: &str,
-) -> String {
-    let (suspects, has_traceback): (&[(String, Vec<String>)], _) = (&[], false);
+fn reasons_and_figures(results: &Results, files: &Files) -> String {
     let figures = &results.figures;
     let mut text = String::from("\n");
-    text += &super::outcome::lines(results, files);
+    text += &outcome::lines(results, files);
     let verdict = match figures.valid {
         Verdict::Valid => "valid",
         Verdict::Invalid => "INVALID",
@@ -91,13 +119,6 @@ pub(super) fn tail(
     let of_challenge = results.challenge.as_ref().and_then(|it| it.verdict(figures.valid));
     if figures.valid == Verdict::Valid && of_challenge == Some(Verdict::Invalid) {
         text.push_str("  The run is correct, but the challenge also requires the limits above.\n");
-    }
-    let suspects = if figures.valid == Verdict::Valid { &[] } else { suspects };
-    for (node, lines) in suspects {
-        let _ = writeln!(text, "  {node} last wrote to stderr:\n    {}", lines.join("\n    "));
-    }
-    if !suspects.is_empty() || has_traceback {
-        let _ = writeln!(text, "  The complete logs are in {}", folder.join("node-logs").display());
     }
     if figures.ops.invoked > 0 {
         row(&mut text, "operations", &operations(figures.ops));
@@ -148,9 +169,6 @@ pub(super) fn tail(
             late.p99
         );
     }
-    let report = folder.join("report.html");
-    let _ =
-        write!(text, "\nrepeat  {}\nreport  {}\n{after}", results.plan.command, report.display());
     text
 }
 
@@ -165,11 +183,9 @@ pub(super) fn colored(verdict: Verdict, word: &str) -> String {
     format!("{style}{word}{style:#}")
 }
 
-/// Nodes whose last lines of stderr are shown, how many lines of each, and how many characters of a
-/// line.
-const STDERR_NODES_MAX: usize = 3;
-const STDERR_LINES_MAX: usize = 5;
-const STDERR_CHARS_MAX: usize = 200;
+/// The screen that a failure is made for, without the row of the prompt.
+const COLUMNS: usize = 100;
+const ROWS: usize = 29;
 /// Lateness in ms from which on the machine distorts the figures.
 const LATE_MS: f64 = 10.0;
 
@@ -227,8 +243,4 @@ fn latencies<T: Copy>(
         false => format!("median {median} ms, 95 % {p95}, 99 % {p99}, maximum {max}"),
     };
     row(text, name, &figure);
-}
-
-pub(super) fn failure(results: &Results, _: &gossiper_lab::run::Files, _: usize) -> String {
-    format!("  {}", results.reasons.join("\n  "))
 }

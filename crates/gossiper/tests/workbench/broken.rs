@@ -119,7 +119,7 @@ fn messages_that_cannot_be_carried_are_caught() -> Check {
             assert!(run.stderr.contains(says), "{run}");
         }
         // A node that wrote nothing to stderr isn't shown.
-        assert!(!stranger.stdout.contains("last wrote to stderr"), "{stranger}");
+        assert!(!stranger.stdout.contains("From the stderr"), "{stranger}");
         for run in [&prose, &stranger] {
             assert_eq!(run.reasons().len(), 1, "{run}");
             assert_eq!(run.count("set/lost"), 0);

@@ -149,17 +149,51 @@ fn a_node_that_prints_prose_is_shown_with_its_last_lines_of_stderr() -> Check {
             "n0, n1, n2, n3, and n4 printed a line that is not a JSON message: \"Hello\"",
         ]);
         run.expect_reason(&["to lin-kv, which doesn't exist", "Maelstrom's services"]);
-        // It shows any three nodes.
-        assert_eq!(
-            run.stdout.matches(" last wrote to stderr:\n    m \\u{1b}[2J").count(),
-            3,
-            "{run}"
-        );
-        let last = ["read_ok\n  n", "read_ok\n  The complete logs are in out/node-logs\n"];
-        assert_eq!(last.map(|end| run.stdout.matches(end).count()), [2, 1], "{run}");
-        let lines = run.stdout.lines().filter(|line| line.starts_with("    m "));
-        assert!((9..=15).contains(&lines.count()), "{run}");
+        // One node stands for all.
+        assert_eq!(run.stdout.matches("From the stderr of n").count(), 1, "{run}");
+        assert!(run.stdout.contains("  | m \\u{1b}[2Jread_ok\n"), "{run}");
     })
+}
+
+#[test]
+fn the_last_screen_and_the_report_show_a_complaint_and_no_routine_log() {
+    if crate::skip::find_program(&["python3"]).is_none() {
+        return;
+    }
+    let program = r#"
+import json, sys
+values = []
+for line in sys.stdin:
+    print("12:00:00 Received", line, file=sys.stderr, flush=True)
+    message = json.loads(line)
+    me, body = message["dest"], message["body"]
+    if body["type"] == "share":
+        print("missing field <values>", file=sys.stderr, flush=True)
+        continue
+    answer = {"type": body["type"] + "_ok", "in_reply_to": body["msg_id"]}
+    if body["type"] == "read":
+        answer["messages"] = values
+    if body["type"] == "broadcast":
+        values.append(body["message"])
+        share = {"type": "share", "valeus": values[-1:]}
+        print(json.dumps({"src": me, "dest": "n0" if me == "n1" else "n1", "body": share}))
+    print(json.dumps({"src": me, "dest": message["src"], "body": answer}), flush=True)
+"#;
+    let scratch = Scratch::new();
+    scratch.file("node.py", program);
+    let flags = "node.py --virtual --node-count 2 --time-limit 3 --seed 1 --out out";
+    let run = Running::start_in(scratch, &flags.split(' ').collect::<Vec<_>>()).finish();
+    run.expect(1, false);
+    let (_, screen) = run.stdout.split_once("\nFAIL ").unwrap();
+    assert!(screen.lines().count() < 30 && !screen.contains("Received"), "{run}");
+    assert!(screen.contains("valeus=[") && screen.contains("| missing field <values>"), "{run}");
+    let evidence = fs::read_to_string(run.out().join("evidence.txt")).unwrap();
+    let report = fs::read_to_string(run.out().join("report.html")).unwrap();
+    for line in evidence.lines() {
+        assert!(screen.contains(line), "{line}: {run}");
+        assert!(line.split(['<', '>']).all(|part| report.contains(part)), "{line}");
+    }
+    assert!(!report.contains("<values>"));
 }
 
 fn a_node_that_hangs_is_shown_with_its_last_lines_of_stderr() -> Check {
@@ -173,8 +207,8 @@ fn a_node_that_hangs_is_shown_with_its_last_lines_of_stderr() -> Check {
         let run = run.finish();
         run.expect(1, false);
         run.expect_reason(&["n0 did not answer"]);
-        assert!(run.stdout.contains("  n0 last wrote to stderr:\n    answered "), "{run}");
-        assert!(run.stdout.contains("    stuck with 0\n  The complete logs"), "{run}");
+        assert!(run.stdout.contains("  From the stderr of n0:\n  | answered "), "{run}");
+        assert!(run.stdout.contains("  | stuck with 0\n\n"), "{run}");
     })
 }
 

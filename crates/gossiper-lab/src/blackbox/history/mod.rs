@@ -292,12 +292,6 @@ impl History {
         self.workers.iter().map(|(&number, worker)| (number, worker.bag.clone())).collect()
     }
 
-    /// Whether a client has ever read this value from the node.
-    pub(crate) fn has_shown(&self, node: u32, value: u32) -> bool {
-        let reads = self.operations.iter().filter(|operation| operation.node == node);
-        reads.flat_map(|read| &read.change.added).any(|&added| added == i64::from(value))
-    }
-
     fn open(&self, worker: u32) -> Result<u32, Refusal> {
         self.workers.get(&worker).and_then(|worker| worker.open).ok_or(Refusal::WorkerIdle)
     }

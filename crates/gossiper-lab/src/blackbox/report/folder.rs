@@ -12,8 +12,9 @@ use super::ReportError;
 const LINE_BYTES_MAX: u64 = 16 << 20;
 
 /// The files that the page lists.
-const KNOWN: [(&str, &str); 5] = [
+const KNOWN: [(&str, &str); 6] = [
     ("results.json", "verdict, figures, and parameters"),
+    (crate::run::EVIDENCE_FILE, "the messages that show why the run failed"),
     ("history.jsonl", "the start and end of every operation"),
     ("faults.jsonl", "the faults, as a plan that repeats them"),
     ("net.jsonl", "every message"),

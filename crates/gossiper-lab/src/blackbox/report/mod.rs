@@ -48,6 +48,7 @@ use self::sample::{MESSAGES_MAX, Sample};
 use self::values::Values;
 use self::windows::Selection;
 use crate::fault::FaultPlan;
+use crate::run::EVIDENCE_FILE;
 
 /// Arrivals of values at nodes that the page has, so that these values can be followed.
 const ARRIVALS_MAX: usize = 60_000;
@@ -145,6 +146,7 @@ pub fn write(folder: &Path) -> Result<PathBuf, ReportError> {
         files: folder::list(folder),
         has_node_logs: folder.join("node-logs").is_dir(),
         results: &results,
+        evidence: read_optional(&file(EVIDENCE_FILE))?,
         seed: results.seed.to_string(),
         types_left_out,
         span_ms,
@@ -162,12 +164,17 @@ pub fn write(folder: &Path) -> Result<PathBuf, ReportError> {
     Ok(path)
 }
 
+/// The text of a file; empty if the file is absent.
+fn read_optional(path: &Path) -> Result<String, ReportError> {
+    match std::fs::read_to_string(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+        text => text.map_err(|error| ReportError::io(path, &error)),
+    }
+}
+
 /// The faults that were applied; none if the file is absent.
 fn read_faults(path: &Path, nodes: usize) -> Result<FaultPlan, ReportError> {
-    let text = match std::fs::read_to_string(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-        text => text.map_err(|error| ReportError::io(path, &error))?,
-    };
+    let text = read_optional(path)?;
     // The plan's error names the line itself.
     FaultPlan::from_json(&text, nodes).map_err(|error| ReportError {
         path: path.to_owned(),

@@ -48,6 +48,8 @@ const SCRIPTS: [&str; 21] = [
 #[derive(Serialize)]
 pub(super) struct Data<'a> {
     pub(super) results: &'a Results,
+    /// The failure's story as the terminal has it; empty if there is no story.
+    pub(super) evidence: String,
     /// A text, because numbers in scripts are too short for it.
     pub(super) seed: String,
     pub(super) types_left_out: usize,

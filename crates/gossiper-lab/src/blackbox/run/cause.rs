@@ -1,6 +1,7 @@
 //! The most likely causes of what went wrong, and what to change in the program.
 
 use super::Run;
+use super::explain::Examiner;
 use super::gaps::{Dropped, Gaps};
 use super::repeats::Repeat;
 use super::silence::Hanging;
@@ -29,7 +30,7 @@ pub(super) type Cause = (String, Option<u32>);
 
 impl Run {
     /// The causes, the most important one first.
-    pub(super) fn causes(&self, evidence: &Evidence<'_>) -> Vec<Cause> {
+    pub(super) fn causes(&self, evidence: &Evidence<'_>, examiner: &Examiner<'_>) -> Vec<Cause> {
         if self.circling.is_proven() {
             // The run has ended for it, with a sentence of its own.
             return Vec::new();
@@ -40,7 +41,9 @@ impl Run {
         if let Some(cause) = self.restarted_ids_cause() {
             return vec![cause];
         }
-        if self.is_flooded(evidence.spreads) {
+        // Retries into a partition can be many, and don't explain a value that the partition lost.
+        let is_lost_in_fault = evidence.gaps.are_overdue() && self.messages_dropped() > 0;
+        if self.is_flooded(evidence.spreads) && !is_lost_in_fault {
             let value = self.repeats.worst().map(|repeat| repeat.value);
             return vec![(self.flood_text(evidence.spreads.len()), value)];
         }
@@ -68,7 +71,8 @@ impl Run {
             return vec![(text.into(), None)];
         }
         let gaps = evidence.gaps;
-        let missing = gaps.missing.map(|(values, ..)| values).zip(self.missing_cause(evidence));
+        let missing =
+            gaps.missing.map(|(values, ..)| values).zip(self.missing_cause(evidence, examiner));
         let gone =
             gaps.gone.map(|(values, gone)| (values, (self.gone_text(gone), Some(gone.value))));
         let mut causes: Vec<(u64, Cause)> = missing.into_iter().chain(gone).collect();
@@ -135,12 +139,13 @@ impl Run {
 
     /// Explains why nodes lack values that they have had.
     fn dropped_text(&self, dropped: &[Dropped]) -> Cause {
-        let has_shown = |one: &&Dropped| self.history.has_shown(one.node as u32, one.value);
+        let has_shown =
+            |one: &&Dropped| self.transcript.last_read_with(one.node, one.value).is_some();
         let is_own = |one: &&Dropped| self.propagation.origin(one.value) == Some(one.node as u32);
         let is_unkept = |one: &&Dropped| is_own(one) && !has_shown(one);
         let unkept: Vec<&Dropped> = dropped.iter().filter(is_unkept).collect();
-        let (all, is_unkept) = match unkept.is_empty() {
-            true => (dropped.iter().collect(), false),
+        let (all, is_unkept) = match 2 * unkept.len() <= dropped.len() {
+            true => (dropped.iter().filter(|one| !is_unkept(one)).collect(), false),
             false => (unkept, true),
         };
         let names: Vec<&str> = all.iter().map(|one| &*self.config.nodes[one.node]).collect();

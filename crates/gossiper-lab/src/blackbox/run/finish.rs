@@ -5,6 +5,7 @@ use std::time::Duration;
 use gossiper_core::Instant;
 
 use super::cause::Evidence;
+use super::explain::Examiner;
 use super::gaps::Gaps;
 use super::journal::Volume;
 use super::remarks::{CIRCLING, DRIVEN, NOT_OVERDUE, STRICTER_ON_SILENCE, STRICTER_ON_VALUES};
@@ -34,6 +35,7 @@ impl Run {
             let values = self.values_in(&envelope.payload);
             self.machine.sends.on_under_way(&values, self.since_start(self.now));
         }
+        let journal_error = self.journal.finish();
         let dropped = self.settle();
         let spreads = self.propagation.spreads();
         let orphaned: Vec<u32> =
@@ -58,7 +60,8 @@ impl Run {
         let excuse = self.excuse(&judgement, &evidence);
         let excused = excuse.map(|excuse| [vec![excuse], judgement.reasons.clone()].concat());
         let is_excused = excused.is_some();
-        let causes = self.causes(&evidence);
+        let examiner = Examiner::new(&self);
+        let causes = self.causes(&evidence, &examiner);
         let example = match causes.first() {
             Some(&(_, value)) => value,
             None => judgement.with_fate(verdict::Fate::Lost).first().copied(),
@@ -89,7 +92,7 @@ impl Run {
         if let Some(reasons) = excused {
             (judgement.verdict, judgement.reasons) = (Verdict::Unknown, reasons);
         }
-        if let Some(error) = self.journal.finish() {
+        if let Some(error) = journal_error {
             judgement.reasons.push(format!("net.jsonl is not complete: {error}."));
         }
         if self.journal.is_full() {
@@ -100,9 +103,13 @@ impl Run {
         let lateness_ms = Quantiles::of_sorted(&about.lateness_ms);
         let lag = lateness_ms.and_then(|late| Duration::try_from_secs_f64(late.p99 / 1000.0).ok());
         let lag = lag.unwrap_or_default();
-        let measured = self.flow.measured(lag);
-        let allowance = self.allowance(&figures, &judgement, measured.as_ref());
-        let measured = measured.filter(|_| self.gives_advice());
+        let allowance = self.allowance(&figures, &judgement);
+        let explanation = match figures.valid {
+            Verdict::Invalid => examiner.failure(&evidence, example),
+            Verdict::Valid | Verdict::Unknown => {
+                examiner.limits(&figures, about.challenge.as_ref(), lag)
+            }
+        };
         let mut results = Results {
             format: FORMAT,
             reasons: judgement.reasons.clone(),
@@ -126,7 +133,7 @@ impl Run {
         // These faults come from a valid plan.
         let faults = FaultPlan::new(self.config.nodes.len(), self.applied).unwrap_or_default();
         let history = self.history;
-        let files = Files { history, faults, values, example, is_excused, allowance, measured };
+        let files = Files { history, faults, values, example, is_excused, allowance, explanation };
         if let Some((challenge, deviations)) = about.challenge {
             files.judge(&mut results, challenge, deviations);
         }

@@ -13,7 +13,7 @@ use super::{Phase, Run};
 use crate::fault::{Action, Event, Fault, Group};
 
 /// The nodes that an event kills.
-fn victims(event: &Event) -> Option<&Group> {
+pub(super) fn victims(event: &Event) -> Option<&Group> {
     match &event.action {
         Action::Start(Fault::Kill(group)) => Some(group),
         _ => None,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use gossiper_core::Instant;
 
 use super::sends::Second;
-use super::{Files, Measured, Results, Run};
+use super::{Files, Results, Run};
 use crate::challenge::Challenge;
 use crate::figures::{Figures, Quantiles};
 use crate::verdict::{Judgement, Verdict};
@@ -41,8 +41,8 @@ impl Files {
             if let Some(allowance) = self.allowance.as_ref().filter(passes) {
                 results.figures.valid = Verdict::Unknown;
                 results.reasons.insert(0, allowance.text.clone());
-            } else if let Some(measured) = &self.measured {
-                results.reasons.extend(challenge.advise(&mut outcome, measured));
+            } else if let Some(limits) = &self.explanation.limits {
+                results.reasons.extend(limits.advise(&mut outcome));
             }
         }
         results.challenge = Some(outcome);
@@ -58,12 +58,7 @@ impl Files {
 
 impl Run {
     /// `None` unless the run is valid, and the machine has stalled.
-    pub(super) fn allowance(
-        &self,
-        figures: &Figures,
-        judgement: &Judgement,
-        measured: Option<&Measured>,
-    ) -> Option<Allowance> {
+    pub(super) fn allowance(&self, figures: &Figures, judgement: &Judgement) -> Option<Allowance> {
         let main = self.phases.main.filter(|_| figures.valid == Verdict::Valid)?;
         let stalls = &self.machine.stalls;
         if stalls.of_any(&(main..self.now)).is_zero() {
@@ -71,7 +66,7 @@ impl Run {
         }
         // No machine shortens the time in the network. Stable latencies may leave out the last hop.
         let hop = self.config.mean_latency(1.0, 0.0);
-        let transit = measured.map_or(Duration::ZERO, |it| it.median.transit.saturating_sub(hop));
+        let transit = self.flow.median_transit().unwrap_or_default().saturating_sub(hop);
         let latencies = judgement.values.iter().filter_map(|seen| {
             let latency = Duration::from_millis(seen.stable_latency_ms()?);
             let known = main + (seen.known?.at - Instant::START);

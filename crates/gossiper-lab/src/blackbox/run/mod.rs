@@ -22,6 +22,7 @@ mod circling;
 mod clients;
 mod config;
 mod experiment;
+mod explain;
 mod faults;
 mod finish;
 mod flow;
@@ -62,8 +63,9 @@ use self::circling::Circling;
 use self::clients::{Asked, Clients};
 pub use self::config::RunConfig;
 use self::experiment::Experiment;
+pub(crate) use self::explain::EVIDENCE_FILE;
+use self::explain::Transcript;
 use self::flow::Flow;
-pub(crate) use self::flow::{Measured, Path, Usage};
 use self::journal::Journal;
 use self::machine::Machine;
 use self::message::{Kinds, Message};
@@ -163,6 +165,7 @@ pub struct Run {
     propagation: Propagation,
     misconducts: Misconducts,
     journal: Journal,
+    transcript: Transcript,
     kinds: Kinds,
     kills: Vec<u32>,
     pauses: Vec<u32>,
@@ -230,6 +233,7 @@ impl Run {
             )),
             misconducts: Misconducts::default(),
             journal: Journal::new(config.nodes.clone(), journal),
+            transcript: Transcript::new(nodes),
             kinds: Kinds::default(),
             kills: vec![0; nodes],
             pauses: vec![0; nodes],

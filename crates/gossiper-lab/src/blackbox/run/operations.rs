@@ -151,6 +151,7 @@ impl Run {
     }
 
     pub(super) fn on_values(&mut self, node: usize, is_probe: bool, values: &[i64]) {
+        self.transcript.on_read(node, self.now, values, self.history.broadcasts());
         let mut found = Vec::new();
         self.probes.on_values(node, self.now, is_probe, values, &mut found);
         for (value, at) in found {

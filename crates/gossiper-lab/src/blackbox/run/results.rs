@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::explain::Explanation;
 use crate::challenge::{Challenge, Outcome};
 use crate::fault::FaultPlan;
 use crate::figures::{Figures, Ops, Quantiles};
@@ -191,8 +192,7 @@ pub struct Files {
     /// Whether a slow machine explains why the run isn't valid.
     pub(super) is_excused: bool,
     pub(super) allowance: Option<super::limits::Allowance>,
-    /// The evidence for advice on limits.
-    pub(super) measured: Option<super::Measured>,
+    pub(super) explanation: Explanation,
 }
 
 /// A line of `values.jsonl`: a value whose broadcast arrived at a node.

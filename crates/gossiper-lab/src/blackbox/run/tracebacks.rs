@@ -12,6 +12,7 @@ impl Run {
     /// belong to the run.
     #[doc(hidden)]
     pub fn on_stderr(&mut self, node: usize, line: &str) {
+        self.transcript.on_stderr(node, self.now, line);
         let before = self.stderr[node].count();
         self.stderr[node].push(line);
         if self.first_traceback.is_none() && self.stderr[node].count() > before {

@@ -113,6 +113,10 @@ impl Run {
 
     fn record(&mut self, event: &MessageEvent<Message>) {
         self.journal.record(event, self.phases.main.unwrap_or(self.now), &self.kinds);
+        // A comparison explains no failure.
+        if self.experiment.is_none() {
+            self.transcript.on_message(event);
+        }
     }
 
     /// Collects evidence from a message between nodes.

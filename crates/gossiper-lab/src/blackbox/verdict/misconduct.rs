@@ -115,7 +115,7 @@ impl Misconduct {
     }
 
     /// Whether it makes the run invalid. An invalid answer only leaves an operation's outcome open.
-    pub(super) fn is_fatal(&self) -> bool {
+    pub(crate) fn is_fatal(&self) -> bool {
         !matches!(self.what, What::NotAnAnswer { .. })
     }
 }

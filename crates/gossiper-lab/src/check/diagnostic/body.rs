@@ -12,19 +12,19 @@ const FIELDS_CHARS_MAX: usize = 64;
 pub(in crate::check) const NAME_CHARS_MAX: usize = 40;
 
 /// Whether a field only pairs a reply with its request.
-pub(in crate::check) fn is_id(name: &str) -> bool {
+pub(crate) fn is_id(name: &str) -> bool {
     matches!(name, "msg_id" | "in_reply_to")
 }
 
 /// The first characters of a text, without control characters.
-pub(in crate::check) fn clip(text: &str, chars_max: usize) -> String {
+pub(crate) fn clip(text: &str, chars_max: usize) -> String {
     let end = text.char_indices().nth(chars_max).map_or(text.len(), |it| it.0);
     crate::text::cut(&text[..end], chars_max) + if end < text.len() { "…" } else { "" }
 }
 
 /// The fields that are `wanted`, apart from the type. A string keeps its quotes, so a wrong type shows.
 /// Of a long list, the items that the `headline` names come first. `abridge` shortens long values.
-pub(in crate::check) fn fields(
+pub(crate) fn fields(
     body: &Value,
     wanted: impl Fn(&str, &Value) -> bool,
     headline: &str,

@@ -4,7 +4,7 @@
 //! takes its reason, and the static page gets it as JSON, which `site/src/protocol.d.ts` describes. Every text in
 //! it is already cut to a length, and free of control characters.
 
-pub(super) mod body;
+pub(crate) mod body;
 pub(super) mod text;
 
 use serde::Serialize;
@@ -219,12 +219,12 @@ impl Diagnostic {
         self.headline = sentence(&self.reason);
     }
 
-    pub(super) fn hint(&mut self, text: impl Into<String>, flag: Option<&'static str>) {
+    pub(crate) fn hint(&mut self, text: impl Into<String>, flag: Option<&'static str>) {
         self.next.hints.push(Hint { text: text.into(), flag });
     }
 
     /// Keeps the last lines of a node's stderr, if it has written any.
-    pub(super) fn quote_stderr(&mut self, node: Option<String>, lines: &[String]) {
+    pub(crate) fn quote_stderr(&mut self, node: Option<String>, lines: &[String]) {
         let lines: Vec<String> = lines.iter().map(|it| cut(it, 300)).collect();
         self.stderr = (!lines.is_empty()).then_some(Log { node, lines });
     }

@@ -28,7 +28,7 @@ const VALUE: Style = AnsiColor::Cyan.on_default();
 
 /// Pieces of text, each in its style.
 #[derive(Clone, Default)]
-pub(in crate::check) struct Row(Vec<(Style, String)>);
+pub(crate) struct Row(Vec<(Style, String)>);
 
 impl Row {
     fn of(style: Style, text: impl Into<String>) -> Self {
@@ -40,7 +40,7 @@ impl Row {
         self
     }
 
-    pub(in crate::check) fn render(&self, has_color: bool) -> String {
+    pub(crate) fn render(&self, has_color: bool) -> String {
         let piece = |(style, text): &(Style, String)| match has_color && !text.trim().is_empty() {
             true => format!("{style}{text}{style:#}"),
             false => text.clone(),
@@ -68,7 +68,7 @@ impl Severity {
 
 impl Diagnostic {
     /// The rows below the heading. The brief form is for a terminal, and leaves out the background.
-    pub(in crate::check) fn rows(&self, is_brief: bool) -> Vec<Row> {
+    pub(crate) fn rows(&self, is_brief: bool) -> Vec<Row> {
         let plain =
             |texts: &[String]| texts.iter().map(|it| Row::of(PLAIN, it)).collect::<Vec<_>>();
         let story = [events(&self.events), plain(&self.comparison)].concat();
@@ -214,8 +214,16 @@ fn events(events: &[Event]) -> Vec<Row> {
         widths.filter(|&it| it <= FIELDS_WIDTH_MAX).max().unwrap_or(0)
     };
     let widths = [0, 1, 2].map(width);
-    let time =
-        |at: &Option<u64>| Row::of(FAINT, at.map(|it| format!("{it:>4} ms  ")).unwrap_or_default());
+    let digits = |event: &Event| match event {
+        Event::Message { at: Some(at), .. } | Event::Fault { at: Some(at), .. } => {
+            at.to_string().len()
+        }
+        _ => 0,
+    };
+    let digits = events.iter().map(digits).fold(4, usize::max);
+    let time = |at: &Option<u64>| {
+        Row::of(FAINT, at.map(|it| format!("{it:>digits$} ms  ")).unwrap_or_default())
+    };
     let line = |place: &Place| place.line.map(|it| format!("  line {it}")).unwrap_or_default();
     let row = |event: &Event| match event {
         Event::Message { at, fate, place, is_wrong, .. } => {

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::AtomicBool;
 
+use super::evidence::{says, screen};
 use super::*;
 use crate::challenge::Challenge;
 use crate::in_memory::{self, Program};
@@ -159,8 +160,12 @@ fn busy_grid() -> RunConfig {
     RunConfig { rate_hz: 100.0, time_limit: Duration::from_secs(2), ..grid(25, 100) }
 }
 
-/// Plays a run, and holds it against the limits of challenge 3d.
 fn results(config: RunConfig, design: Design) -> Results {
+    finish(config, design).0
+}
+
+/// Plays a run, and holds it against the limits of challenge 3d.
+fn finish(config: RunConfig, design: Design) -> (Results, Files) {
     let run = Run::new(config, Box::new(io::sink())).unwrap();
     let start = |node: usize, _| Node {
         design,
@@ -174,7 +179,7 @@ fn results(config: RunConfig, design: Design) -> Results {
     };
     let hosted = in_memory::play(run, start, &AtomicBool::new(false), &mut |_| {});
     let challenge = Some((Challenge::EfficientI, Vec::new()));
-    hosted.run.finish(About { challenge, ..About::default() }).0
+    hosted.run.finish(About { challenge, ..About::default() })
 }
 
 fn advice(results: &Results) -> String {
@@ -240,11 +245,7 @@ fn nodes_that_repeat_their_values_on_a_timer_pass() {
 
 #[test]
 fn a_fanout_that_misses_nodes_is_told_to_add_rounds() {
-    let first = |with_self| {
-        let results = results(grid(9, 5), design(Push::Fanout(with_self)));
-        assert_eq!(results.figures.valid, Verdict::Invalid);
-        results.reasons[0].clone()
-    };
+    let first = |with_self| screen(&finish(grid(9, 5), design(Push::Fanout(with_self))));
     let sound = first(false);
     assert!(sound.contains("to 2 peers") && sound.contains("periodic rounds"), "{sound}");
     assert!(!sound.contains("tore") && !sound.contains("itself"), "{sound}");
@@ -253,8 +254,8 @@ fn a_fanout_that_misses_nodes_is_told_to_add_rounds() {
 
 #[test]
 fn nodes_that_do_not_relay_are_told_so() {
-    let results = results(grid(9, 5), design(Push::OwnOnly));
-    assert!(results.reasons[0].contains("no node sends on what"), "{:#?}", results.reasons);
+    let screen = screen(&finish(grid(9, 5), design(Push::OwnOnly)));
+    assert!(says(&screen, "no node sends on what"), "{screen}");
 }
 
 #[test]
@@ -278,7 +279,10 @@ fn too_many_messages_get_the_advice_that_fits_them() {
     assert!(copies.contains("only once") && !copies.contains("acknowledgement"), "{copies}");
     let timer = Design { repeat: Repeat::State, interval_ms: 20, ..design(Push::Never) };
     let frequent = advice(&results(grid(9, 5), timer));
-    assert!(frequent.contains("less often") && !frequent.contains("several values"), "{frequent}");
+    assert!(
+        frequent.contains("only the values") && !frequent.contains("several values"),
+        "{frequent}"
+    );
 }
 
 #[test]
@@ -287,6 +291,6 @@ fn without_evidence_there_is_no_advice() {
     let slow = results(busy_grid(), opaque(Push::Flood));
     assert!(slow.challenge.as_ref().unwrap().limits.iter().any(|limit| !limit.passed));
     assert_eq!(advice(&slow), "");
-    let first = results(grid(9, 5), opaque(Push::Fanout(false))).reasons.remove(0);
-    assert!(first.contains("lacks value") && first.matches('.').count() == 1, "{first}");
+    let screen = screen(&finish(grid(9, 5), opaque(Push::Fanout(false))));
+    assert!(says(&screen, "don't show their values") && !says(&screen, "rounds"), "{screen}");
 }

@@ -126,7 +126,7 @@ fn heartbeats_are_no_flood_and_hide_no_mistake() {
     let latency = Latency { mean_ms: 20, distribution: Distribution::Constant };
     let (results, ..) = play(RunConfig { rate_hz: 4.0, latency, ..config(2) }, beat);
     assert!(results.figures.net.servers.messages > 1000);
-    expect_first(&results, &["some values don't reach every node", "n1 lacks value 3"]);
+    expect_first(&results, &["Some values don't reach every node", "n1 lacks value 3"]);
 }
 
 #[test]
@@ -202,14 +202,14 @@ fn a_value_that_any_live_node_lacks_at_the_end_makes_the_run_invalid() {
         });
     expect_stricter(
         &results,
-        &["some values don't reach every node", "n0 lacks value ", "although n1 sent it"],
+        &["Some values don't reach every node", "n0 lacks value ", "its reads never return"],
     );
     assert!(results.incomplete > 0);
 
     // A restarted node stays empty.
     let kill = r#"[{"at_ms":5000,"start":"kill","nodes":[1]},{"at_ms":6000,"stop":"kill"}]"#;
     let (results, ..) = play(RunConfig { faults: plan(3, kill), ..config(3) }, straight);
-    expect_stricter(&results, &["Killed nodes restart empty", "n1 lacks value 0"]);
+    expect_stricter(&results, &["Killed nodes restart empty", "n1 lacks value "]);
 }
 
 #[test]

@@ -1,0 +1,147 @@
+//! The messages and log lines that a run keeps in memory, in case it fails.
+//!
+//! Recording parses no message, so it doesn't disturb a run in real time.
+
+use std::collections::VecDeque;
+
+use gossiper_core::Instant;
+
+use crate::check::diagnostic::body::clip;
+use crate::network::{DropReason, Envelope};
+use crate::run::message::Message;
+use crate::testbed::{MessageEvent, Transition};
+
+/// The memory for messages. A flood on the grid of challenge 3d takes a fifth of it.
+const BYTES_MAX: usize = 128 << 20;
+/// The log lines of all nodes together. Beyond them, each node's last lines replace each other.
+const LINES_MAX: usize = 100_000;
+pub(super) const LAST_LINES: usize = 5;
+/// A log line is cut to two rows of the screen.
+pub(super) const LINE_CHARS_MAX: usize = 190;
+/// Libraries log each message after words like these.
+const ROUTINE_WORDS: [&str; 16] = [
+    "debug", "from", "got", "in", "info", "message", "msg", "node", "out", "receive", "received",
+    "recv", "send", "sending", "sent", "to",
+];
+
+/// A moment on the host's clock, and the number of recorded events until then.
+pub(super) type Stamp = (Instant, u64);
+
+pub(super) struct Record {
+    pub(super) envelope: Envelope<Message>,
+    pub(super) sent: Stamp,
+    pub(super) arrived: Option<Stamp>,
+    pub(super) dropped: Option<DropReason>,
+}
+
+/// The beginning of a run, which is usually all of it.
+pub(in crate::blackbox::run) struct Transcript {
+    /// In the order of sending, and so of their ids.
+    pub(super) records: Vec<Record>,
+    /// Each node's stderr, without routine lines.
+    pub(super) logs: Vec<VecDeque<(Stamp, String)>>,
+    /// Each node's answers to reads, also to probes: when, and with how many values.
+    pub(super) reads: Vec<Vec<(Stamp, usize)>>,
+    /// For each node and value, the number of answers up to the last answer with that value.
+    shown: Vec<Vec<u32>>,
+    /// When the first message was left out.
+    pub(super) full_since: Option<Instant>,
+    pub(in crate::blackbox::run) bytes_left: usize,
+    events: u64,
+}
+
+impl Transcript {
+    pub(in crate::blackbox::run) fn new(nodes: usize) -> Self {
+        Self {
+            records: Vec::new(),
+            logs: vec![VecDeque::new(); nodes],
+            reads: vec![Vec::new(); nodes],
+            shown: vec![Vec::new(); nodes],
+            full_since: None,
+            bytes_left: BYTES_MAX,
+            events: 0,
+        }
+    }
+
+    fn stamp(&mut self, at: Instant) -> Stamp {
+        self.events += 1;
+        (at, self.events)
+    }
+
+    pub(in crate::blackbox::run) fn on_message(&mut self, event: &MessageEvent<Message>) {
+        let MessageEvent { at, transition, envelope } = event;
+        let stamp = self.stamp(*at);
+        if *transition == Transition::Sent && !envelope.is_copy {
+            let bytes = size_of::<Record>() + envelope.payload.line.len();
+            self.bytes_left = self.bytes_left.saturating_sub(bytes);
+            if self.bytes_left == 0 {
+                self.full_since.get_or_insert(*at);
+            } else {
+                let envelope = envelope.clone();
+                self.records.push(Record { envelope, sent: stamp, arrived: None, dropped: None });
+            }
+        } else if let Ok(place) =
+            self.records.binary_search_by_key(&envelope.id, |it| it.envelope.id)
+            && self.records[place].arrived.is_none()
+        {
+            // A message has arrived if the network's duplicate of it has.
+            let record = &mut self.records[place];
+            match transition {
+                Transition::Delivered => (record.arrived, record.dropped) = (Some(stamp), None),
+                Transition::Dropped(cause) => record.dropped = Some(cause.reason()),
+                Transition::Sent | Transition::Held | Transition::Resumed => {}
+            }
+        }
+    }
+
+    /// A node has returned these values. Clients have broadcast the values below `end`.
+    pub(in crate::blackbox::run) fn on_read(
+        &mut self,
+        node: usize,
+        at: Instant,
+        values: &[i64],
+        end: u32,
+    ) {
+        let stamp = self.stamp(at);
+        self.bytes_left = self.bytes_left.saturating_sub(size_of::<(Stamp, usize)>());
+        if self.bytes_left > 0 {
+            self.reads[node].push((stamp, values.len()));
+        }
+        let (number, shown) = (self.reads[node].len().max(1) as u32, &mut self.shown[node]);
+        shown.resize(end as usize, 0);
+        for &value in values {
+            if 0 <= value && value < i64::from(end) {
+                shown[value as usize] = number;
+            }
+        }
+    }
+
+    /// The index of the node's last answer with a value.
+    pub(in crate::blackbox::run) fn last_read_with(
+        &self,
+        node: usize,
+        value: u32,
+    ) -> Option<usize> {
+        (*self.shown[node].get(value as usize)? as usize).checked_sub(1)
+    }
+
+    pub(in crate::blackbox::run) fn on_stderr(&mut self, node: usize, at: Instant, line: &str) {
+        if is_routine(line) {
+            return;
+        }
+        let (stamp, share) = (self.stamp(at), LINES_MAX / self.logs.len());
+        let log = &mut self.logs[node];
+        if log.len() == share + LAST_LINES {
+            log.remove(share);
+        }
+        log.push_back((stamp, clip(line.trim_end(), LINE_CHARS_MAX)));
+    }
+}
+
+/// Whether a line is empty or only repeats a message, like `Received {c1 n1 {"type":"read"}}`.
+pub(super) fn is_routine(line: &str) -> bool {
+    let Some((before, message)) = line.split_once('{') else { return line.trim().is_empty() };
+    let mut words = before.split(|it: char| !it.is_alphabetic()).filter(|word| word.len() > 1);
+    words.all(|word| ROUTINE_WORDS.iter().any(|it| it.eq_ignore_ascii_case(word)))
+        && ["\"type\"", "'type'", "body"].iter().any(|it| message.contains(it))
+}

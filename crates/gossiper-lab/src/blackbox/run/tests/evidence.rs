@@ -1,0 +1,338 @@
+//! Each mistake of a node gets a screen that shows that mistake, in any format of messages.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
+
+use super::*;
+use crate::challenge::Challenge;
+use crate::in_memory::{self, Program};
+
+/// The one way in which a node differs from a sound star with acknowledgements and retries.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Mistake {
+    NeverRetries,
+    GivesUp,
+    RetriesOnRequests,
+    QuadruplesItsTimeout,
+    AckClearsThePeer,
+    AckClearsTheValue,
+    KeepsThreeValues,
+    WaitsForFullBatches,
+    SkipsAPeer,
+    IgnoresPeers,
+    IgnoresLowerValues,
+    ForgetsOldValues,
+    ReadsTakeTheValues,
+    Deadlocks,
+    RetriesEarly,
+    IgnoresAcks,
+    SendsBack,
+    SendsEmptyBatches,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Format {
+    /// Replies have an `in_reply_to`.
+    Rpc,
+    /// Messages have a counter beside nested values, and acknowledgements echo the values.
+    Echo,
+    /// Values are shifted out of their range.
+    Opaque,
+}
+
+struct Node {
+    mistake: Mistake,
+    format: Format,
+    memory: Memory,
+    /// For each peer and value, the tries so far, and when the next try is due.
+    pending: BTreeMap<(String, i64), (u32, Instant)>,
+    batches: Vec<Vec<i64>>,
+    next_tick: Instant,
+}
+
+impl Node {
+    fn send(&self, dest: &str, body: &Value, out: &mut Vec<u8>) {
+        out.extend(
+            format!("{}\n", json!({"src": self.memory.name, "dest": dest, "body": body})).bytes(),
+        );
+    }
+
+    fn learn(&mut self, value: i64, src: &str) {
+        let Memory { values, peers, now, .. } = &mut self.memory;
+        let is_ignored = match self.mistake {
+            Mistake::IgnoresPeers => true,
+            Mistake::IgnoresLowerValues => values.last() > Some(&value),
+            _ => false,
+        };
+        if is_ignored && src.starts_with('n') || !values.insert(value) {
+            return;
+        }
+        if self.mistake == Mistake::ForgetsOldValues && values.len() > 10 {
+            values.pop_first();
+        }
+        for peer in peers.iter().filter(|it| *it != src || self.mistake == Mistake::SendsBack) {
+            self.pending.insert((peer.clone(), value), (0, *now));
+            let oldest = self.pending.keys().filter(|it| it.0 == *peer).nth_back(3).cloned();
+            if let Some(oldest) = oldest.filter(|_| self.mistake == Mistake::KeepsThreeValues) {
+                self.pending.remove(&oldest);
+            }
+        }
+    }
+
+    fn flush(&mut self, may_retry: bool, out: &mut Vec<u8>) {
+        let (mistake, now) = (self.mistake, self.memory.now);
+        let tries_max = match mistake {
+            _ if !may_retry => 1,
+            Mistake::NeverRetries => 1,
+            Mistake::GivesUp => 3,
+            Mistake::IgnoresAcks => 6,
+            _ => u32::MAX,
+        };
+        let size_min = match mistake {
+            Mistake::WaitsForFullBatches => 4,
+            Mistake::SendsEmptyBatches if may_retry => 0,
+            _ => 1,
+        };
+        for peer in self.memory.peers.clone() {
+            let due = self
+                .pending
+                .iter_mut()
+                .filter(|(key, it)| key.0 == peer && it.0 < tries_max && it.1 <= now);
+            let due: Vec<_> = due.collect();
+            if due.len() < size_min {
+                continue;
+            }
+            let values: Vec<i64> = due.iter().map(|it| it.0.1).collect();
+            for (_, (tries, next)) in due {
+                let ms = match mistake {
+                    Mistake::RetriesEarly => 100,
+                    Mistake::QuadruplesItsTimeout => 250 << (2 * *tries),
+                    Mistake::AckClearsThePeer => 2000,
+                    _ => 500,
+                };
+                (*tries, *next) = (*tries + 1, now + Duration::from_millis(ms));
+            }
+            let id = self.batches.len() + 1;
+            let shifted: Vec<i64> = values.iter().map(|it| it + 1000).collect();
+            let body = match self.format {
+                Format::Rpc => json!({"type": "share", "msg_id": id, "values": values}),
+                Format::Echo => json!({"type": "share", "n": id % 20, "data": {"values": values}}),
+                Format::Opaque => json!({"type": "share", "msg_id": id, "values": shifted}),
+            };
+            self.batches.push(values);
+            self.send(&peer, &body, out);
+        }
+    }
+}
+
+impl Program for Node {
+    fn on_line(&mut self, now: Instant, line: &[u8], out: &mut Vec<u8>) {
+        if self.mistake == Mistake::Deadlocks && self.memory.values.len() > 4 {
+            return;
+        }
+        self.memory.now = now;
+        let message: Value = serde_json::from_slice(line).unwrap();
+        let (src, body) = (message["src"].as_str().unwrap(), &message["body"]);
+        let kind = body["type"].as_str().unwrap();
+        let values = body.get("data").unwrap_or(body)["values"].clone();
+        let values: Vec<i64> = serde_json::from_value(values).unwrap_or_default();
+        let mut answer = reply(body, &format!("{kind}_ok"));
+        match kind {
+            "init" => {
+                let Memory { name, peers, .. } = &mut self.memory;
+                *name = body["node_id"].as_str().unwrap().into();
+                *peers = serde_json::from_value(body["node_ids"].clone()).unwrap();
+                peers.retain(|it| (it == "n0") != (name == "n0"));
+                peers.retain(|it| it != "n2" || self.mistake != Mistake::SkipsAPeer);
+            }
+            "topology" => {}
+            "read" if self.mistake == Mistake::ReadsTakeTheValues => {
+                answer["messages"] = json!(std::mem::take(&mut self.memory.values))
+            }
+            "read" => answer["messages"] = json!(self.memory.values),
+            "broadcast" => self.learn(body["message"].as_i64().unwrap(), src),
+            "share" => {
+                values.iter().for_each(|value| self.learn(value % 1000, src));
+                if self.format == Format::Echo {
+                    answer = json!({"type": "ack", "values": values});
+                }
+            }
+            _ => {
+                let values = body["in_reply_to"]
+                    .as_u64()
+                    .map_or(&values, |id| &self.batches[id as usize - 1]);
+                return self.pending.retain(|(peer, value), _| match self.mistake {
+                    Mistake::IgnoresAcks => true,
+                    Mistake::AckClearsThePeer => peer != src,
+                    Mistake::AckClearsTheValue => !values.contains(value),
+                    _ => peer != src || !values.contains(value),
+                });
+            }
+        }
+        self.send(src, &answer, out);
+        self.flush(self.mistake == Mistake::RetriesOnRequests && kind == "broadcast", out);
+    }
+
+    fn on_wakeup(&mut self, now: Instant, out: &mut Vec<u8>) {
+        (self.memory.now, self.next_tick) = (now, now + Duration::from_millis(50));
+        self.flush(self.mistake != Mistake::RetriesOnRequests, out);
+    }
+
+    fn next_wakeup(&self) -> Option<Instant> {
+        Some(self.next_tick)
+    }
+}
+
+/// A run of four nodes for 8 s, in which n1 is cut off between two times.
+fn run(cut_ms: Option<(u64, u64)>) -> Run {
+    let faults = cut_ms.map_or("[]".to_owned(), |(from, to)| {
+        json!([{"at_ms": from, "start": "partition", "shape": "one", "side": [1]}, {"at_ms": to, "stop": "all"}]).to_string()
+    });
+    let config = RunConfig {
+        latency: Latency { mean_ms: 2, distribution: Distribution::Constant },
+        rate_hz: 12.0,
+        time_limit: Duration::from_secs(8),
+        quiet: Some(QUIET),
+        faults: plan(4, &faults),
+        probes: false,
+        ..config(4)
+    };
+    Run::new(config, Box::new(io::sink())).unwrap()
+}
+
+/// A short run with so many nodes that even a star misses the limit on messages.
+fn crowded_run() -> Run {
+    let config = RunConfig {
+        latency: Latency { mean_ms: 100, distribution: Distribution::Constant },
+        rate_hz: 20.0,
+        time_limit: Duration::from_secs(1),
+        quiet: Some(Duration::from_secs(1)),
+        concurrency: 2,
+        probes: false,
+        ..config(30)
+    };
+    Run::new(config, Box::new(io::sink())).unwrap()
+}
+
+/// Plays a run, and holds it against challenge 3e.
+fn finish(run: Run, mistake: Mistake, format: Format) -> (Results, Files) {
+    let start = |_, _| {
+        let (memory, pending, batches) = Default::default();
+        Node { mistake, format, memory, pending, batches, next_tick: Instant::START }
+    };
+    let hosted = in_memory::play(run, start, &AtomicBool::new(false), &mut |_| {});
+    let challenge = Some((Challenge::EfficientII, Vec::new()));
+    hosted.run.finish(About { challenge, ..About::default() })
+}
+
+/// The failure without colors. Also checks that every budget of rows is kept, with the same last row.
+pub(super) fn screen((results, files): &(Results, Files)) -> String {
+    let plain = |rows| {
+        let text = format!("m{}", files.failure(results, rows));
+        text.split('\u{1b}').map(|it| it.split_once('m').unwrap().1).collect::<String>()
+    };
+    let whole = plain(20);
+    for rows in [4, 9, 14, 20] {
+        let text = plain(rows);
+        let height: usize = text.lines().map(|it| it.chars().count().div_ceil(100).max(1)).sum();
+        assert!(height <= rows, "{rows} rows:\n{text}");
+        assert_eq!(text.lines().last(), whole.lines().last());
+    }
+    whole
+}
+
+pub(super) fn says(screen: &str, words: &str) -> bool {
+    screen.split_whitespace().collect::<Vec<_>>().join(" ").contains(words)
+}
+
+#[test]
+fn each_way_to_lose_a_value_gets_its_own_fact_and_no_other() {
+    let (early, late) = (Some((0, 6000)), Some((1000, 8000)));
+    let cases = [
+        (Mistake::NeverRetries, early, "No node ever sent a value twice"),
+        (Mistake::GivesUp, early, "after exactly 3 tries"),
+        (Mistake::RetriesOnRequests, late, "resend only when a request arrives"),
+        (Mistake::QuadruplesItsTimeout, late, "pauses between tries grew"),
+        (Mistake::AckClearsThePeer, early, "acknowledged another message"),
+        (Mistake::AckClearsTheValue, early, "no other peer had acknowledged"),
+        (Mistake::KeepsThreeValues, early, "had sent 3 newer values"),
+        (Mistake::WaitsForFullBatches, None, "fewer than 4 values"),
+        (Mistake::SkipsAPeer, None, "No node ever sent n2 a value"),
+        (Mistake::IgnoresPeers, None, "reads show none of them"),
+        (Mistake::IgnoresLowerValues, early, "arrived after a higher value"),
+        (Mistake::ForgetsOldValues, None, "at most 10 in one read"),
+        (Mistake::ReadsTakeTheValues, None, "in exactly one read"),
+        (Mistake::Deadlocks, None, "no answer"),
+    ];
+    for format in [Format::Rpc, Format::Echo] {
+        for (mistake, cut, _) in cases {
+            let screen = screen(&finish(run(cut), mistake, format));
+            let told: Vec<_> =
+                cases.iter().filter(|it| says(&screen, it.2)).map(|it| it.0).collect();
+            assert_eq!(told, [mistake], "{format:?}:\n{screen}");
+        }
+    }
+}
+
+#[test]
+fn the_last_try_stands_between_the_faults_and_gives_the_headline_its_time() {
+    let screen = screen(&finish(run(Some((0, 6000))), Mistake::GivesUp, Format::Rpc));
+    let at = |words| -> f64 {
+        let row = screen.lines().find(|it| it.contains(words)).expect(&screen);
+        row.split_whitespace().next().unwrap().parse().unwrap()
+    };
+    let times =
+        ["a partition cuts", "try 2", "try 3, the last", "partition ends", "it is on"].map(at);
+    assert!(times.is_sorted(), "{screen}");
+    let seconds = (6000.0 - times[2]) / 1000.0;
+    assert!(
+        screen.ends_with(&format!("stopped trying {seconds:.1} s before the partition ended.")),
+        "{screen}"
+    );
+}
+
+#[test]
+fn the_parts_of_the_messages_add_up_and_a_star_is_never_told_to_be_a_tree() {
+    for (mistake, words) in [
+        (Mistake::RetriesEarly, "but an answer needs 200 ms"),
+        (Mistake::IgnoresAcks, "even after the answer"),
+        (Mistake::SendsBack, "100 % of the needless copies go straight back"),
+        (Mistake::SendsEmptyBatches, "`share` without any value"),
+        (Mistake::NeverRetries, "in a message of its own"),
+    ] {
+        for format in [Format::Rpc, Format::Echo, Format::Opaque] {
+            let finished = finish(crowded_run(), mistake, format);
+            let screen = screen(&finished);
+
+            let words = if format == Format::Opaque { "don't show their values" } else { words };
+            assert!(
+                says(&screen, words) && says(&screen, "form a star") && !says(&screen, "tree"),
+                "{screen}"
+            );
+            let rows = screen.lines().skip_while(|it| !it.ends_with("of which"));
+            let tenths =
+                rows.map_while(|it| it.split_whitespace().next()?.replace('.', "").parse().ok());
+            let tenths: Vec<f64> = tenths.collect();
+            let per_op = finished.0.figures.net.servers.msgs_per_op.unwrap();
+            assert_eq!(
+                [tenths[0], tenths[1..].iter().sum()],
+                [(per_op * 10.0).round(); 2],
+                "{screen}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_value_that_cannot_be_followed_gets_the_known_rows_and_no_advice() {
+    let mut large = run(Some((0, 6000)));
+    large.transcript.bytes_left = 60_000;
+    for (run, format, why) in [
+        (run(Some((0, 6000))), Format::Opaque, "don't show their values"),
+        (large, Format::Rpc, "too large to follow"),
+    ] {
+        let screen = screen(&finish(run, Mistake::GivesUp, format));
+        assert!(says(&screen, why) && says(&screen, "a partition cuts"), "{screen}");
+        assert!(!says(&screen, "stopped trying") && !says(&screen, "Send a value"), "{screen}");
+    }
+}
