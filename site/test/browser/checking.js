@@ -123,7 +123,7 @@ export function checking() {
     (task === "fanout" ? test : slowTest)(`the task ${task} can be solved from the starter`, async () => {
       assert.match((await user.check(task, example("starter"))).kind, /fail|undecided/);
       await expectVerdict(task, code, "pass", /keeps every rule/);
-      assert.deepEqual((await user.figures())[task].length, 6);
+      assert.deepEqual((await user.figures())[task].length, 8);
     });
   }
 }

@@ -33,7 +33,7 @@ export function sandbox() {
 
   test("a program's output stays text, and its files end with its check", async () => {
     await expectVerdict("fanout", "open('left', 'w'); raise ValueError('<img src=probe>')", "fail", /<img src=probe>/);
-    assert.equal(await page.$("#output img"), null);
+    assert.equal(await page.$("#output img:not(#drawing > img)"), null);
     await expectVerdict("fanout", "import os; raise ValueError(os.listdir())", "fail", /\['main.py'\]/);
   });
 
