@@ -205,7 +205,8 @@ impl Standing {
 
     /// A new node that waits for nothing founds a cluster with its first message.
     pub(super) fn on_published(&mut self, cx: &mut Context) {
-        if !self.status.is_proven && self.is_founder && self.status.has_values {
+        if !self.status.is_proven && self.is_founder && self.status.has_values && !self.is_waiting()
+        {
             self.prove(cx);
         }
     }
@@ -239,7 +240,7 @@ impl Standing {
             }
         };
         if !self.status.is_proven {
-            self.seek_proof(cx, comparison.has_witness, is_compared);
+            self.seek_proof(cx, others, comparison.has_witness, is_compared);
         }
         if is_compared && self.is_witness() && members_up >= members.max(comparison.members) {
             cx.log.set_unconfirmed_start(None);
@@ -283,10 +284,17 @@ impl Standing {
     }
 
     /// Applies the rule for [founding](super::founding) a cluster. Time alone only ends the wait of reads.
-    fn seek_proof(&mut self, cx: &mut Context, has_witness: bool, is_compared: bool) {
+    fn seek_proof(
+        &mut self,
+        cx: &mut Context,
+        others: usize,
+        has_witness: bool,
+        is_compared: bool,
+    ) {
         let (now, is_connected) = (cx.now.at, self.connected > 0);
         let has_all_seeds = self.founding.call_roll(cx) || Bug::EmptyNodesVouch.is_back();
-        if self.is_founder || has_witness || is_connected && has_all_seeds {
+        // A founder that has lost its first peer waits like any empty node, because that peer may have had data.
+        if others == 0 || has_witness || is_connected && (self.is_founder || has_all_seeds) {
             self.waiting_since = None;
             if is_connected && is_compared {
                 self.prove(cx);

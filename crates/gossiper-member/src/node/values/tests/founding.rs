@@ -183,3 +183,25 @@ fn the_last_member_of_a_group_that_has_never_been_current_is_not_current() {
     cluster.hosts[1].node.store_members(&members);
     assert_stay_isolated(&mut cluster, &[1]);
 }
+
+#[test]
+fn a_node_without_seeds_that_loses_its_first_peer_serves_as_isolated_and_names_that_peer() {
+    for does_return in [true, false] {
+        let mut cluster = flag_behind_history(2);
+        run_until_current(&mut cluster, &[1]);
+        cluster.connect(1, 0);
+        cluster.disconnect(1, 0);
+        cluster.run_for(SECOND);
+        assert_stay_isolated(&mut cluster, &[1]);
+        assert_eq!(cluster.hosts[1].node.awaited().members, [cluster.number(0)]);
+        cluster.set(1, "late", "on");
+        assert!(!cluster.status(1).is_proven, "a write makes no witness");
+        if does_return {
+            cluster.connect(1, 0);
+        } else {
+            cluster.tell(1, 0, Event::Left);
+        }
+        run_until_current(&mut cluster, &[1]);
+        assert_eq!(cluster.get(1, "flags", "kill").is_some(), does_return);
+    }
+}
