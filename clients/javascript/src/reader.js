@@ -11,6 +11,8 @@ import { EVENTS } from "./nodes.js";
 
 // The time between acknowledgements while messages are waiting. It is a guess.
 const INTERVAL = 1000;
+// A stream counts as idle after at least this time. Data that has arrived takes less.
+const IDLE_MIN = 10;
 // Retries hold up delivery, so this is only enough for a load balancer to try a few nodes.
 const RETRY_FOR = 1000;
 // An acknowledgement waits for a disk, so it gets this long even with a lower `idleTimeout`.
@@ -43,6 +45,8 @@ export class Reader {
   #beforeEvent;
   #confirmed = 0;
   #lastAttempt = performance.now();
+  /** How long the last automatic acknowledgement has held up delivery. */
+  #roundTrip = 0;
   #lastRound = Promise.resolve();
   /** @type {Promise<void> | undefined} */
   #nextRound;
@@ -63,6 +67,16 @@ export class Reader {
 
   get isDue() {
     return performance.now() - this.#lastAttempt >= INTERVAL;
+  }
+
+  get #handled() {
+    const [first = this.#beforeEvent] = this.#unhandled.values();
+    return first;
+  }
+
+  /** Whether the application has handled messages that the cluster doesn't know of. */
+  get #isPending() {
+    return this.#handled.count > this.#confirmed;
   }
 
   get isAutomatic() {
@@ -111,10 +125,30 @@ export class Reader {
   }
 
   /**
+   * Acknowledges, unless the stream has more to deliver.
+   *
+   * A read returns only a part of a backlog, so only waiting shows whether the stream is idle. The
+   * wait lasts as long as an acknowledgement, so it also suits a busy event loop, and a distant
+   * node whose data arrives in bursts.
+   * @param {Promise<unknown>} reading @param {AbortSignal} signal
+   */
+  async confirmIfIdle(reading, signal) {
+    if (!this.#isPending) return;
+    const untilDue = Math.max(this.#lastAttempt + INTERVAL - performance.now(), 0);
+    const patience = Math.min(Math.max(this.#roundTrip, IDLE_MIN), untilDue);
+    /** @type {ReturnType<typeof setTimeout> | undefined} */
+    let timer;
+    const idle = new Promise((resolve) => (timer = setTimeout(resolve, patience, "idle")));
+    const first = await Promise.race([reading, idle]).finally(() => clearTimeout(timer));
+    if (first === "idle" || this.isDue) await this.tryConfirm(signal);
+  }
+
+  /**
    * After a failure that may pass, the acknowledgement stays pending.
    * @param {AbortSignal} [signal]
    */
   async tryConfirm(signal) {
+    const [began, wasPending] = [performance.now(), this.#isPending];
     try {
       await this.#send({ retryFor: RETRY_FOR, signal });
     } catch (error) {
@@ -122,6 +156,7 @@ export class Reader {
       this.#nodes.warn(`can't confirm for the reader ${this.#name}: ${error.message}`);
     }
     this.#lastAttempt = performance.now();
+    if (wasPending) this.#roundTrip = this.#lastAttempt - began;
   }
 
   /** Each acknowledgement is a write to the cluster, so concurrent calls share one. */
@@ -138,8 +173,7 @@ export class Reader {
 
   /** @param {Limits} limits */
   async #send(limits) {
-    const [first = this.#beforeEvent] = this.#unhandled.values();
-    const { count, exact, portable } = first;
+    const { count, exact, portable } = this.#handled;
     if (count <= this.#confirmed) return;
     try {
       await this.#store(exact, limits);

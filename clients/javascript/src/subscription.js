@@ -124,8 +124,8 @@ export class Subscription {
           }
           if (this.#reader?.isDue) await this.#reader.tryConfirm(signal);
         }
-        await this.#reader?.tryConfirm(signal);
-        events = await this.#stream.read(signal);
+        const reading = this.#stream.read(signal);
+        [events] = await Promise.all([reading, this.#reader?.confirmIfIdle(reading, signal)]);
       }
     } catch (error) {
       await this.#fail(error);

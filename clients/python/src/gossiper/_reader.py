@@ -6,6 +6,7 @@ import math
 import time
 from collections import OrderedDict
 from collections.abc import Iterable
+from typing import Any
 
 from ._arguments import segment
 from ._cursors import MessageCursor, Progress
@@ -14,6 +15,8 @@ from ._nodes import EVENTS, Nodes, Request
 
 # Seconds between acknowledgements while messages are waiting. It is a guess.
 INTERVAL = 1.0
+# A stream counts as idle after at least this many seconds. Data that has arrived takes less.
+IDLE_MIN = 0.01
 # Retries hold up delivery, so this is only enough for a load balancer to try a few nodes.
 RETRY_FOR = 1.0
 # An acknowledgement waits for a disk, so it gets this long even with a lower `idle_timeout`.
@@ -43,6 +46,8 @@ class Reader:
         self._before_event = cursor.progress
         self._confirmed = 0
         self._last_attempt = time.monotonic()
+        self._round_trip = 0.0
+        """How long the last automatic acknowledgement has held up delivery."""
         self._sending = asyncio.Lock()
         self._next_round: asyncio.Task[None] | None = None
 
@@ -53,6 +58,15 @@ class Reader:
     @property
     def unhandled(self) -> set[str]:
         return set(self._unhandled)
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether the application has handled messages that the cluster doesn't know of."""
+        return self._handled.messages > self._confirmed
+
+    @property
+    def _handled(self) -> Progress:
+        return next(iter(self._unhandled.values()), self._before_event)
 
     def track(self, ids: Iterable[str]) -> None:
         """Call this after each event that the cursor handles, with the messages to deliver."""
@@ -89,8 +103,21 @@ class Reader:
                 self._name,
             )
 
+    async def confirm_if_idle(self, reading: asyncio.Task[Any]) -> None:
+        """Acknowledges, unless the stream has more to deliver.
+
+        A read returns one chunk, however many have arrived, so only waiting shows whether the
+        stream is idle. The wait lasts as long as an acknowledgement, so it also suits a busy event
+        loop, and a distant node whose data arrives in bursts.
+        """
+        until_due = self._last_attempt + INTERVAL - time.monotonic()
+        await asyncio.wait([reading], timeout=min(max(self._round_trip, IDLE_MIN), until_due))
+        if not reading.done():
+            await self.try_confirm()
+
     async def try_confirm(self) -> None:
         """After a failure that may pass, the acknowledgement stays pending."""
+        began, was_pending = time.monotonic(), self.is_pending
         try:
             await self._send(RETRY_FOR)
         except GossiperError as error:
@@ -98,6 +125,8 @@ class Reader:
                 raise
             log.warning("can't confirm for the reader %s: %s", self._name, error)
         self._last_attempt = time.monotonic()
+        if was_pending:
+            self._round_trip = self._last_attempt - began
 
     async def confirm(self) -> None:
         """Each acknowledgement is a write to the cluster, so concurrent calls share one."""
@@ -113,7 +142,7 @@ class Reader:
             await self._send(None)
 
     async def _send(self, retry_for: float | None) -> None:
-        count, exact, portable = next(iter(self._unhandled.values()), self._before_event)
+        count, exact, portable = self._handled
         if count <= self._confirmed:
             return
         try:

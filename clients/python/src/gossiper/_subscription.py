@@ -154,10 +154,20 @@ class Subscription(Generic[T]):
             raise error
 
     async def _confirm_and_read(self) -> None:
-        if self._reader:
+        if self._reader and self._reader.is_due:
             await self._reader.try_confirm()
         if not self._events:
-            self._events.extend(await self._stream.read())
+            self._events.extend(await self._read())
+
+    async def _read(self) -> list[Event]:
+        if not (self._reader and self._reader.is_pending):
+            return await self._stream.read()
+        reading = asyncio.create_task(self._stream.read())
+        try:
+            await self._reader.confirm_if_idle(reading)
+            return await reading
+        finally:
+            await cancel(reading)
 
     async def _close_once(self) -> None:
         self._closing = self._closing or asyncio.create_task(self._close())
