@@ -31,10 +31,19 @@ def presence(cluster):
 def test_the_recipes_have_correct_types(tmp_path):
     for number, page in enumerate((ROOT / "docs/daemon/recipes").glob("*.md")):
         if "```python" in page.read_text():
-            (tmp_path / f"recipe{number}.py").write_text("".join(blocks(page, "python")))
+            # A page's blocks become one file, so its tests needn't import the application.
+            code = re.sub(r"from app import .*", "", "".join(blocks(page, "python")))
+            (tmp_path / f"recipe{number}.py").write_text(code)
     # The flagd provider has annotations, but lacks the marker file that says so.
     mypy = [sys.executable, "-m", "mypy", "--strict", "--follow-untyped-imports", "."]
     subprocess.run(mypy, cwd=tmp_path, check=True)
+
+
+def test_the_examples_for_clients_print_what_their_comments_say(cluster):
+    recipe = Recipe(cluster, "clients.md")
+    recipe.code = "".join(blocks("clients.md", "python"))
+    recipe.change("reach=2", "reach=2, reach_timeout=100")
+    assert recipe.start().stdout.read().splitlines() == re.findall("  # (.*)", recipe.code)
 
 
 def test_a_cache_gets_the_invalidation_that_it_missed_while_its_node_crashed(prices):
@@ -82,7 +91,8 @@ def test_a_cache_is_cleared_if_invalidations_have_expired_unread(cluster, prices
 def test_a_flag_changes_while_a_node_hangs_and_outlasts_all_nodes(cluster):
     page = "recipes/feature-flags.md"
     recipe = Recipe(cluster, page)
-    assert len([line for line in recipe.code.splitlines() if line]) <= 10
+    assert len([line for line in recipe.code.splitlines() if line]) <= 12
+    (app,) = re.findall("`gunicorn .* '(.*)'`", read(page))
     (cluster.folder / "app.py").write_text(recipe.code_for())
 
     def gossiperd(start):
@@ -90,7 +100,7 @@ def test_a_flag_changes_while_a_node_hangs_and_outlasts_all_nodes(cluster):
         subprocess.run([GOSSIPERD, *words, "--url", recipe.nodes[1].url], check=True)
 
     cluster.client(recipe.nodes[1]).topic("flags").set("checkout", "on", reach=3, reach_timeout=60)
-    server = WebServer(cluster, "gunicorn --preload")
+    server = WebServer(cluster, "gunicorn --preload", app)
     assert server.get() == "open\n"
     recipe.nodes[0].process.send_signal(signal.SIGSTOP)
     for command, answer in [("set", "closed\n"), ("restore", "open\n"), ("set", "closed\n")]:
@@ -101,7 +111,19 @@ def test_a_flag_changes_while_a_node_hangs_and_outlasts_all_nodes(cluster):
     server.stop()
     for node in recipe.nodes:
         node.kill()
-    assert WebServer(cluster, "gunicorn").get() == "closed\n"
+    assert WebServer(cluster, "gunicorn", app).get() == "closed\n"
+
+
+def test_the_tests_of_the_flags_application_pass_without_a_cluster(tmp_path):
+    app, tests, *_ = blocks("recipes/feature-flags.md", "python")
+    (tmp_path / "app.py").write_text(app)
+    (tmp_path / "test_app.py").write_text(tests)
+    (tmp_path / "gossiperd").symlink_to(Path(GOSSIPERD).resolve())
+    env = os.environ | {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    command = [sys.executable, "-m", "pytest", "--quiet"]
+    done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True)
+    assert "2 passed" in done.stdout, done.stdout
+    assert not (tmp_path / "flags.json").exists()
 
 
 def test_flags_are_edited_with_a_condition_and_exported(cluster):

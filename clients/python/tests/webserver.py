@@ -11,7 +11,7 @@ from cluster import free_address, http
 
 
 class WebServer:
-    def __init__(self, cluster, command):
+    def __init__(self, cluster, command, app="app:app"):
         self.address = free_address()
         host, port = self.address.split(":")
         is_gunicorn = command.startswith("gunicorn")
@@ -19,7 +19,7 @@ class WebServer:
         self.log = cluster.folder / f"{port}.log"
         with self.log.open("w") as log:
             self.process = subprocess.Popen(
-                [sys.executable, "-m", *command.split(), *bind, "--workers=2", "app:app"],
+                [sys.executable, "-m", *command.split(), *bind, "--workers=2", app],
                 cwd=cluster.folder,
                 env=os.environ | {"HOME": str(cluster.folder)},
                 stdout=subprocess.DEVNULL,
