@@ -277,6 +277,7 @@ def test_the_javascript_client_installs_under_its_scope_and_under_the_old_name(u
     manifest = json.loads(shell(f"tar -xOf {archive} package/package.json").stdout)
     assert manifest["name"].startswith("@") and "private" not in manifest
     shell(f"echo '{{}}' >package.json; npm install {archive} gossiper@file:{archive}")
+    shell("""node --no-experimental-require-module --eval 'require("gossiper").Gossiper.name'""")
     for name in [manifest["name"], "gossiper"]:
         program = f"""
             import {{ Gossiper }} from "{name}";

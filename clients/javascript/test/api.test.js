@@ -11,8 +11,7 @@ test("the examples in the README run and have correct types", async (cluster) =>
   const run = (program, ...flags) =>
     promisify(execFile)(program, flags, { cwd: cluster.folder, timeout: 300_000 });
   cluster.write("package.json", '{"type":"module"}');
-  const archive = (await run("npm", "pack", PACKAGE)).stdout.trim();
-  await run("npm", "install", "--offline", "--no-audit", `./${archive}`);
+  await cluster.installPacked();
   const nodes = await cluster.newestNodes(2);
   let readme = readFileSync(`${PACKAGE}README.md`, "utf8");
   readme = readme.replace(/http:\/\/127.0.0.1:808(\d)/g, (_, number) => nodes[number].url);
