@@ -375,6 +375,8 @@ pub use links::{cause::Cause, outages::Health};
 pub use members::{ForgetError, MemberChange, MemberEvents, MemberStatus};
 pub use migrate::upgrade;
 pub use reader::{Reader, ReaderError, ReaderStatus};
+#[doc(hidden)]
+pub use seeds::{MEMBER_ADVICE, SEED_ADVICE};
 pub use stats::Stats;
 pub use status::{Status, Statuses};
 pub use subscription::{

@@ -1,6 +1,7 @@
 //! Keeps a node that has never been current informed about its seeds, and says what it waits for.
 //!
-//! [`gossiper_member::node`] decides when such a node may be current. The tasks here end once it has been.
+//! [`gossiper_member::node`] decides when such a node may be current. A node that has been current only needs to know
+//! which seeds are the node itself, and only while it is alone.
 
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
@@ -23,19 +24,29 @@ const WARNS_EVERY: Duration = Duration::from_secs(60);
 /// How many seeds or members a warning names.
 const NAMES_MAX: usize = 10;
 
+/// Internal: what the log and `gossiperd members` advise about a silent seed.
+pub const SEED_ADVICE: &str = "If a seed is gone for good, replace it with a running member in --join, and restart. \
+    Remove a seed only if another running member with the data remains in the list, or to found a new, empty cluster. \
+    If a seed is the node's own address behind a NAT, pass that address to --advertise";
+/// Internal: what they advise about an awaited member, which may be the only one that names the seed with the data.
+pub const MEMBER_ADVICE: &str = "Their logs name the silent seeds. If the cluster has data, add a running member \
+    with that data to --join, and restart. To found a new, empty cluster, forget the members that are gone for good";
+
 impl Gossiper {
     /// The addresses from [`join`](Self::join) that keep this node from becoming current, because they haven't answered.
     ///
     /// An empty node can't tell a new cluster from one whose members are down. So it becomes current only through a
     /// member that has been current, or once every address of every node that it knows has answered. The list is empty
-    /// from then on. To give up on an address, restart the node without it.
+    /// from then on. If a seed is gone for good, join a running member in its place. Restart the node without that
+    /// seed only if another running member with the data remains among the seeds, or to found a new, empty cluster.
     #[must_use]
     pub fn silent_seeds(&self) -> Vec<String> {
         self.0.board.awaited().seeds
     }
 
     /// The names of the members that keep this node from becoming current, because they have
-    /// [silent seeds](Self::silent_seeds) or are down. To give up on a member that is down, [forget](Self::forget) it.
+    /// [silent seeds](Self::silent_seeds) or are down. If the cluster has data, join a running member with that data.
+    /// To found a new, empty cluster, [forget](Self::forget) the members that are gone for good.
     #[must_use]
     pub fn awaited_members(&self) -> Vec<String> {
         let members = self.0.board.awaited().members.into_iter();
@@ -89,14 +100,12 @@ impl Gossiper {
         let (seeds, members) = (self.silent_seeds(), self.awaited_members());
         if !seeds.is_empty() {
             Some(format!(
-                "these seeds are silent, and may have the cluster's data: {}. If a seed is gone for good, \
-                 restart this node without it in --join",
+                "these seeds are silent, and may have the cluster's data: {}. {SEED_ADVICE}",
                 list(seeds)
             ))
         } else if !members.is_empty() {
             Some(format!(
-                "these members have a silent seed, or are down: {}. Their logs name the seed; if it is gone for \
-                 good, restart them without it in --join. If a member is gone for good, forget it",
+                "these members have a silent seed, or are down: {}. {MEMBER_ADVICE}",
                 list(members)
             ))
         } else {
@@ -110,21 +119,41 @@ fn unproven(node: &Weak<Inner>) -> Option<Gossiper> {
     node.upgrade().filter(|node| !node.board.is_proven()).map(|node| Gossiper(node, None))
 }
 
-/// Looks a seed up. Any node does that once, to learn whether the seed is the node itself.
+/// Looks a seed up, and tells the node who is there.
+async fn look_up(node: &Weak<Inner>, links: &Links, seed: &Address) {
+    links.look_up_seed(seed).await;
+    if let Some(node) = node.upgrade() {
+        Gossiper(node, None).tell_seeds(false);
+    }
+}
+
+/// Follows a seed for as long as the node's status can depend on it.
 async fn probe(node: Weak<Inner>, links: Links, seed: Address) {
+    probe_until_proven(&node, &links, &seed).await;
+    // A new pod's own name can resolve late. Until then, the pod takes that seed for a node that it can't reach.
+    // Once the node has recognized itself, a failing name server must not isolate it again.
+    let mut interval = PROBE_INTERVAL.0;
+    while !links.is_own_seed(&seed.to_string()) {
+        sleep(interval).await;
+        interval = (interval * 3 / 2).min(PROBE_INTERVAL.1);
+        if links.count_up() <= 1 {
+            look_up(&node, &links, &seed).await;
+        }
+    }
+}
+
+/// Looks a seed up at least once, and keeps asking who is there until the node has been current.
+async fn probe_until_proven(node: &Weak<Inner>, links: &Links, seed: &Address) {
     let ((mut has_changed, _), mut interval) = (links.watch(), PROBE_INTERVAL.0);
     loop {
         let up = links.count_up();
-        links.look_up_seed(&seed).await;
-        if let Some(node) = node.upgrade() {
-            Gossiper(node, None).tell_seeds(false);
-        }
+        look_up(node, links, seed).await;
         // Most seeds connect meanwhile, and advertise their address.
         sleep(PROBE_INTERVAL.0).await;
-        if unproven(&node).is_none() {
+        if unproven(node).is_none() {
             return;
         }
-        links.probe_seed(&seed);
+        links.probe_seed(seed);
         // A member that comes up may be the seed, whose name resolves by now.
         let comes_up =
             async { while links.count_up() <= up && has_changed.changed().await.is_ok() {} };
@@ -132,7 +161,7 @@ async fn probe(node: Weak<Inner>, links: Links, seed: Address) {
             Ok(()) => PROBE_INTERVAL.0,
             Err(_) => (interval * 3 / 2).min(PROBE_INTERVAL.1),
         };
-        if unproven(&node).is_none() {
+        if unproven(node).is_none() {
             return;
         }
     }

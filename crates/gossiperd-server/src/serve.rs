@@ -161,7 +161,27 @@ fn note_small_buffers() {
     }
 }
 
+/// `dev` has no flag for tokens, so it can't take the advice with which the [`Guard`] refuses an address.
+fn require_loopback(args: &DevArgs) -> Result<(), Failure> {
+    let (http, redis) = (args.http, args.backplane.redis);
+    let Some(open) = [http].into_iter().chain(redis).find(|it| !it.ip().is_loopback()) else {
+        return Ok(());
+    };
+    let redis = redis.map(|address| format!(" --redis {address}")).unwrap_or_default();
+    Err(format!(
+        "other machines can reach {open}, and dev has no tokens.\n\
+         Listen on 127.0.0.1; a container then needs `docker run --network host`.\n\
+         Or run one node in a writable folder, and give clients the token in api.token:\n\n  \
+         gossiperd secret cluster.key\n  \
+         gossiperd secret api.token\n  \
+         gossiperd serve --in-memory --secret-file cluster.key \\\n    \
+         --token-file api.token --http {http}{redis}"
+    )
+    .into())
+}
+
 async fn run_cluster(args: DevArgs) -> Result<(), Failure> {
+    require_loopback(&args)?;
     system::log_to_stderr("warn", LogFormat::Text);
     system::prepare_for_limits()?;
     let secret = match &args.data {

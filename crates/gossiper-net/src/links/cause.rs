@@ -26,7 +26,8 @@ pub enum Cause {
     NoAnswer,
     /// The same, although the member's own handshakes arrive.
     OneWay,
-    /// A seed doesn't answer a discovery probe, or a member's packets have arrived too briefly to tell `NoAnswer` from `OneWay`.
+    /// A seed doesn't answer a discovery probe, or this node can't tell `NoAnswer` from `OneWay`: the member's packets
+    /// have arrived too briefly, or another member has the same address.
     Silent,
     /// It has ended its stream, as a node does when it shuts down.
     Stopped,
@@ -40,6 +41,8 @@ pub enum Cause {
     LocalFrozen,
     /// The node at its address has another key.
     Stranger,
+    /// The member with this name is up, and has its address.
+    AddressTaken(Arc<str>),
     /// It doesn't admit this node.
     Refused,
     /// Its data and this node's belong to different clusters.
@@ -76,7 +79,7 @@ impl Cause {
             Self::NotStoring(_) => "not_storing",
             Self::LocalNotStoring => "local_not_storing",
             Self::LocalFrozen => "local_frozen",
-            Self::Stranger | Self::Refused => "refused",
+            Self::Stranger | Self::AddressTaken(_) | Self::Refused => "refused",
             Self::OtherCluster => "other_cluster",
             Self::Outdated | Self::LocalOutdated => "outdated",
             Self::SameName(_) | Self::Displaced => "same_name",
@@ -180,6 +183,7 @@ impl fmt::Display for Cause {
             Self::LocalNotStoring => "the local node can't store messages, so it takes no connections",
             Self::LocalFrozen => "the local node was frozen",
             Self::Stranger => "the node at its address has another secret or another name",
+            Self::AddressTaken(name) => return write!(f, "the member {name} has the same address"),
             Self::Refused => "it refuses the local node, which probably has another secret",
             Self::OtherCluster => "its data and the local node's belong to different clusters",
             Self::Outdated => "its version is too old for this cluster",

@@ -9,7 +9,7 @@ use gossiper_core::NodeId;
 use gossiper_member::cluster::links::{IDLE_TIMEOUT, Reason};
 use gossiper_member::cluster::members::Key;
 use gossiper_member::node::Found;
-use iroh::EndpointAddr;
+use iroh::{EndpointAddr, TransportAddr};
 
 use super::cause::{Cause, detail};
 use super::outages::{Health, Run};
@@ -81,11 +81,39 @@ impl Links {
         cause: Option<Cause>,
         has_other_secret: bool,
     ) {
+        // Only packets from an address that no other member has count as the dialed member's own.
+        let mut dialed = self.unoccupied_addresses(to);
+        let addresses = Vec::from_iter(to.ip_addrs().map(ToString::to_string));
         let mut state = self.state();
-        if let Some((name, cause)) = state.links.dialed_name(to_key(&to.id)).zip(cause) {
-            let dialed = to.ip_addrs().copied().collect();
-            state.outages.on_failed(&name, cause, dialed, has_other_secret, Instant::now());
+        let Some((name, mut cause)) = state.links.dialed_name(to_key(&to.id)).zip(cause) else {
+            return;
+        };
+        for other in state.links.members().status().filter(|it| it.member.name != name) {
+            let has = |address: &String| other.member.addresses.contains(address);
+            if addresses.iter().any(has) {
+                dialed.retain(|it| !has(&it.to_string()));
+                // Silence isn't enough, because machines in separate networks can have the same address.
+                if cause == Cause::Stranger && other.is_up && addresses.iter().all(has) {
+                    cause = Cause::AddressTaken(detail(&other.member.name));
+                }
+            }
         }
+        state.outages.on_failed(&name, cause, dialed, has_other_secret, Instant::now());
+    }
+
+    /// Leaves out the addresses of this node and of its connections. The member list lacks those if it has host names.
+    fn unoccupied_addresses(&self, of: &EndpointAddr) -> Vec<SocketAddr> {
+        let mut addresses =
+            Vec::from_iter(of.ip_addrs().copied().filter(|it| !self.listens_at(it)));
+        let connections =
+            Vec::from_iter(self.state().wires.values().map(|it| it.connection.clone()));
+        for connection in &connections {
+            let paths = connection.paths();
+            addresses.retain(|&it| {
+                paths.iter().all(|path| *path.remote_addr() != TransportAddr::Ip(it))
+            });
+        }
+        addresses
     }
 
     /// A connection has ended. There is no cause if this node has closed it.

@@ -114,6 +114,8 @@ impl Links {
                 }
                 Err(error) => Some(Cause::Unresolved(detail(&error))),
             };
+            // A node doesn't answer its own knock.
+            let trouble = trouble.filter(|it| *it != Cause::Silent || !self.is_own_seed(&host));
             let is_alone = {
                 let mut state = self.state();
                 state.outages.on_probed(&host, trouble.clone(), Instant::now().into_std());

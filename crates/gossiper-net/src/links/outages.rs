@@ -227,8 +227,8 @@ impl Outages {
         }
     }
 
-    /// Dialing a node at these addresses has failed. With `has_other_secret`, a node with another secret has
-    /// answered at one of them. That may be the member, if it is known to run.
+    /// Dialing a node has failed. `dialed` has those of its addresses that no other member has. With `has_other_secret`,
+    /// a node with another secret has answered. That may be the member, if it is known to run.
     pub(super) fn on_failed(
         &mut self,
         name: &str,
@@ -245,7 +245,7 @@ impl Outages {
         for old in record.dialed.iter().filter(|old| !dialed.contains(old)) {
             self.heard.remove(old);
         }
-        let (mut is_heard, mut is_quiet) = (false, true);
+        let (mut is_heard, mut is_quiet) = (false, !dialed.is_empty());
         for &address in &dialed {
             // A node that has just started is heard a moment before it is connected.
             let is_lasting = |it: Span| it.goes_on(now) && now - it.first >= IDLE_TIMEOUT;

@@ -66,14 +66,19 @@ impl<'a> Present<'a> {
 }
 
 impl Entry {
+    fn names(&self, member: &Member) -> bool {
+        Some(member.key) == self.key || Some(&*member.name) == self.address.name()
+    }
+
+    fn is_only(&self, me: &Member) -> bool {
+        self.names(me) || !self.places.is_empty() && self.places.values().all(|place| place.is_own)
+    }
+
     fn found(&self, present: &Present<'_>) -> Found {
-        let is_named =
-            |it: &Member| Some(it.key) == self.key || Some(&*it.name) == self.address.name();
-        let is_here = !self.places.is_empty() && self.places.values().all(|place| place.is_own);
-        let members = if is_here || is_named(present.me) {
+        let members = if self.is_only(present.me) {
             return Found::OnlyThisNode;
         } else if self.key.is_some() {
-            present.by_key.values().find(|it| is_named(it)).map(|it| vec![it.number])
+            present.by_key.values().find(|it| self.names(it)).map(|it| vec![it.number])
         } else {
             let places =
                 self.places.iter().map(|(at, place)| (at.is_ipv4(), present.at(at, place)));
@@ -115,7 +120,38 @@ fn is_local(ip: IpAddr) -> bool {
     ip.is_loopback() || source().is_ok_and(|source| source.ip() == ip)
 }
 
+#[cfg(unix)]
+fn host_name() -> Option<String> {
+    rustix::system::uname().nodename().to_str().ok().map(str::to_owned)
+}
+
+#[cfg(not(unix))]
+fn host_name() -> Option<String> {
+    None
+}
+
+/// Whether the host in `host:port` has this name. One of the two may lack the domain, as in `n1` and `n1.example.com`.
+fn is_called(address: &str, name: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let mut labels = host.split_terminator('.').zip(name.split('.'));
+    host.parse::<IpAddr>().is_err() && labels.all(|(one, other)| one.eq_ignore_ascii_case(other))
+}
+
 impl Links {
+    /// Whether packets to this address reach one of this node's own sockets.
+    pub(super) fn listens_at(&self, to: &SocketAddr) -> bool {
+        self.0.endpoint.bound_sockets().iter().any(|own| {
+            own.port() == to.port()
+                && (own.ip() == to.ip() || own.ip().is_unspecified() && is_local(to.ip()))
+        })
+    }
+
+    /// Whether the seed with this text has turned out to be this node, and no other.
+    pub(crate) fn is_own_seed(&self, seed: &str) -> bool {
+        let state = self.state();
+        state.seeds.0.get(seed).is_some_and(|entry| entry.is_only(state.links.members().me()))
+    }
+
     /// The node with this key has got the question with this token.
     pub(super) fn note_answer(&self, token: u64, key: Key) {
         let mut state = self.state();
@@ -152,16 +188,20 @@ impl Links {
     /// Resolves the host of a seed.
     pub(crate) async fn look_up_seed(&self, seed: &Address) {
         let found = self.clone().resolve(seed.host.clone()).await.unwrap_or_default();
-        let advertised = self.state().links.members().me().addresses.clone();
+        let me = self.state().links.members().me().clone();
+        let has_own_name = is_called(&seed.host, &me.name)
+            || host_name().is_some_and(|it| is_called(&seed.host, &it));
         let sockets = self.0.endpoint.bound_sockets();
         let is_own = |to: &SocketAddr| {
-            let is_bound = |own: &SocketAddr| {
-                own.port() == to.port()
-                    && (own.ip() == to.ip() || own.ip().is_unspecified() && is_local(to.ip()))
-            };
-            advertised.contains(&seed.host)
-                || advertised.contains(&to.to_string())
-                || sockets.iter().any(is_bound)
+            // Debian resolves a machine's own name to 127.0.1.1, where the node may not listen. The name alone proves
+            // nothing, because it can still lead to the machine that this one replaces.
+            let is_alias = has_own_name
+                && to.ip().is_loopback()
+                && sockets.iter().any(|own| own.port() == to.port());
+            is_alias
+                || me.addresses.contains(&seed.host)
+                || me.addresses.contains(&to.to_string())
+                || self.listens_at(to)
         };
         let place = |address| match address {
             TransportAddr::Ip(to) => {
@@ -216,6 +256,20 @@ mod tests {
         assert!(has_answered("m12", ""));
         for (ipv4, ipv6) in [("", ""), ("-", "-"), ("m1-", ""), ("m1-", "m1-"), ("m-", "m")] {
             assert!(!has_answered(ipv4, ipv6), "{ipv4} and {ipv6}");
+        }
+    }
+
+    #[test]
+    fn a_host_has_a_name_with_or_without_its_domain() {
+        for (host, name) in
+            [("n1:7", "n1"), ("N1.eu.lan:7", "n1"), ("n1:7", "n1.lan"), ("n1.lan.:7", "n1.lan")]
+        {
+            assert!(is_called(host, name), "{host} and {name}");
+        }
+        for (host, name) in
+            [("n10:7", "n1"), ("n1.eu:7", "n1.us"), ("127.0.0.2:7", "127"), ("n1:7", "")]
+        {
+            assert!(!is_called(host, name), "{host} and {name}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use gossiper_net::{Cause, Currency, Gossiper};
+use gossiper_net::{Cause, Currency, Gossiper, MEMBER_ADVICE, SEED_ADVICE};
 use gossiperd_api::cluster::Health;
 use gossiperd_api::some_of;
 
@@ -36,17 +36,13 @@ fn own_problem(gossiper: &Gossiper, silent_seeds: &[String]) -> Option<(&'static
     let (status, awaited) = (gossiper.status(), gossiper.awaited_members());
     if !silent_seeds.is_empty() {
         let seeds = describe(silent_seeds.iter(), &gossiper.failing_seeds());
-        let advice =
-            "If a seed is gone for good, a restart without that seed in --join ends the wait";
-        Some(("waiting", format!("it is new, and waits for these seeds: {seeds}. {advice}")))
+        Some(("waiting", format!("it is new, and waits for these seeds: {seeds}. {SEED_ADVICE}")))
     } else if !awaited.is_empty() {
         let members = some_of(awaited.into_iter());
-        let advice =
-            "Ask those members which seeds they wait for, and forget any that is gone for good";
         Some((
             "waiting",
             format!(
-                "it is new, and waits for these members, which are down or wait for a seed: {members}. {advice}"
+                "it is new, and waits for these members, which are down or wait for a seed: {members}. {MEMBER_ADVICE}"
             ),
         ))
     } else if status.members == 1 && status.state == Currency::Isolated {

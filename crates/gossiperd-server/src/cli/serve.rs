@@ -63,7 +63,11 @@ pub struct ServeArgs {
     /// Seed nodes, as host:port or name@host:port, with commas between several
     ///
     /// One seed is enough, and several are safer. Without a member's name, the host may be a DNS
-    /// name for several nodes, including this one.
+    /// name for several nodes, including this one. Avoid a name that lists only running containers:
+    /// an empty node that starts first then finds only itself, and founds a new cluster.
+    ///
+    /// Replace a lost seed with a running member. Remove a seed only if another running member with
+    /// the data remains in the list, or to found a new cluster.
     #[arg(long, value_name = "ADDRESS", value_parser = seeds)]
     pub(crate) join: Vec<Seeds>,
 
@@ -196,6 +200,9 @@ pub struct DevArgs {
     pub(crate) zone: Vec<Zone>,
 
     /// Where the first node's HTTP API listens; the others take the next ports
+    ///
+    /// The address must be on loopback, because these nodes have no tokens. In a container, use the
+    /// host's network, or run `gossiperd serve` with a token.
     #[arg(long, value_name = "ADDR", value_parser = values::socket, default_value = "127.0.0.1:8080")]
     pub(crate) http: SocketAddr,
 

@@ -10,6 +10,7 @@ use gossiperd_api::request::Leaving;
 use gossiperd_client::remote::{NodeState, Remote, Status, refusal};
 use gossiperd_process::output::print;
 use reqwest::Method;
+use terminal_size::terminal_size;
 use tokio::time::timeout;
 
 use self::list::Row;
@@ -82,7 +83,13 @@ pub(crate) async fn members(args: MembersArgs) -> Result<(), Failure> {
     }
     match format {
         Format::Pipe => rows.iter().map(Row::line).try_for_each(print),
-        Format::Terminal => list::table(&rows, status).into_iter().try_for_each(print),
+        Format::Terminal => {
+            let width = terminal_size().map_or(usize::MAX, |(width, _)| width.0.into());
+            list::table(&rows, status)
+                .iter()
+                .flat_map(|line| list::wrap(line, width))
+                .try_for_each(print)
+        }
     }
 }
 

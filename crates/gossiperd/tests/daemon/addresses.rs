@@ -13,7 +13,7 @@ use std::time::Duration;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::skip;
-use crate::support::{Cluster, GOSSIPERD, Node, Process, wait_until};
+use crate::support::{Cluster, GOSSIPERD, Node, Process, error_of, run, wait_until};
 
 /// Moves this thread to a new namespace. Returns `None` if the system doesn't allow that.
 pub(crate) fn isolated() -> Option<Cluster> {
@@ -75,7 +75,8 @@ fn a_nearer_node_at_a_wrong_address_does_not_hide_the_right_one() {
     let wrong = "--join a@127.0.0.1:7003 --join a@a.invalid:7001 --join a@[::1]:7001";
     let b =
         node(&cluster, "b", &format!("--listen 127.0.0.1:7002 --join a@127.0.0.1:7011 {wrong}"));
-    b.api.wait_for_members(2);
+    // The node at the wrong address joins, too.
+    wait_until("b reaches a", || b.api.connected().iter().any(|name| name == "a"));
     assert!(!log(&cluster, "b").contains("WARN"));
 }
 
@@ -171,4 +172,59 @@ fn the_log_says_if_udp_buffers_are_small() {
     let _a = node(&cluster, "a", "--listen 127.0.0.1:7001");
     let is_small = limit.trim().parse::<u64>().unwrap() < 7 << 20;
     assert_eq!(log(&cluster, "a").contains("net.core.rmem_max"), is_small);
+}
+
+#[test]
+fn a_replacement_is_not_taken_for_the_dead_member_at_its_address() {
+    let Some(cluster) = isolated() else { return };
+    let a = node(&cluster, "a", "--listen 127.0.0.1:7001");
+    let flags = "--listen 127.0.0.1:7002 --join 127.0.0.1:7001";
+    let mut b = node(&cluster, "b", flags);
+    a.api.wait_for_members(2);
+    b.stop();
+    let c = node(&cluster, "c", flags);
+    let error = |node: &Node| node.api.get("/v1/members")["members"][1]["error"].take();
+    let taken = "the member c has the same address";
+    wait_until("a names the replacement", || error(&a) == taken);
+    wait_until("c has dialed its own address", || error(&c) == "no answer" || error(&c) == taken);
+}
+
+#[test]
+#[ignore = "watches three dials time out; .ci/slow runs it"]
+fn slow_a_replacements_packets_do_not_count_for_a_dead_member_with_several_addresses() {
+    let Some(cluster) = isolated() else { return };
+    // No member advertises the seed's address, so the replacement keeps knocking there.
+    let a = node(&cluster, "a", "--listen 0.0.0.0:7001 --advertise 127.0.0.1:7001");
+    let flags = "--listen 127.0.0.1:7002 --join 127.0.0.5:7001 --advertise";
+    let mut b = node(&cluster, "b", &format!("{flags} 127.0.0.1:7002 --advertise 127.0.0.9:7002"));
+    a.api.wait_for_members(2);
+    b.stop();
+    let c = node(&cluster, "c", &format!("{flags} localhost:7002"));
+    wait_until("b has long been down", || {
+        thread::sleep(Duration::from_secs(1));
+        let lists = [&a, &c].map(|node| node.api.get("/v1/members"));
+        assert!(lists.iter().all(|it| !it.to_string().contains("one_way")), "{lists:?}");
+        lists[0]["members"][1]["since_s"].as_u64() > Some(45)
+    });
+}
+
+#[test]
+fn the_advice_of_dev_starts_a_node_that_other_machines_reach_with_a_token() {
+    let Some(cluster) = isolated() else { return };
+    shell("ip address add 10.0.0.1/32 dev lo");
+    assert!(error_of(&["dev", "--redis", "0.0.0.0:6379"]).contains("8080 --redis 0.0.0.0:6379"));
+    let advice = error_of(&["dev", "--http", "0.0.0.0:8080"]);
+    let script = advice.split_once("\n\n").expect(&advice).1;
+    let script =
+        script.replace("gossiperd serve", "exec gossiperd serve").replace("gossiperd", "\"$0\"");
+    fs::create_dir(cluster.path("container")).unwrap();
+    let mut command = Command::new("sh");
+    command.args(["-ec", &script, GOSSIPERD]).current_dir(cluster.path("container"));
+    // The image sets these variables.
+    command.env("GOSSIPERD_DATA", "data").env("GOSSIPERD_SECRET_FILE", "missing.key");
+    let _node = Process(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
+    let token = cluster.path("container/api.token");
+    let set = ["set", "t", "k", "v", "--url", "http://10.0.0.1:8080", "--token-file", &token];
+    wait_until("the node takes a write", || run(&set, "").status.success());
+    assert!(error_of(&set[..6]).contains("token"));
 }

@@ -99,7 +99,11 @@ fn a_new_node_names_its_silent_seeds_and_the_way_out() {
     let me =
         wait_for_words(&node, "a", &format!("{seed} (the node at its address has another secret"));
     assert!(me["reason"] == "waiting" && me["silent_seeds"][0] == seed, "{me}");
-    assert!(me["error"].as_str().unwrap().contains("without that seed in --join"), "{me}");
+    for advice in
+        ["replace it with a running member", "to found a new, empty cluster", "--advertise"]
+    {
+        assert!(me["error"].as_str().unwrap().contains(advice), "{me}");
+    }
     let url = node.api.url();
     let warning =
         String::from_utf8(run(&["set", "t", "k", "v", "--url", &url], "").stderr).unwrap();

@@ -53,7 +53,7 @@ fn empty_nodes_wait_for_the_seed_with_the_data_and_say_so() {
     e.api.wait_for_members(2);
     e.api.expect(200, "PUT /v1/topics/flags/keys/mine", "on");
     let [at_d, at_e] = warnings_of([&d, &e]);
-    assert!(at_d.contains(host(&a)) && at_d.contains("without it in --join"), "{at_d}");
+    assert!(at_d.contains(host(&a)) && at_d.contains("replace it with a running member"), "{at_d}");
     assert!(at_e.contains("these members have a silent seed, or are down: d."), "{at_e}");
 
     a.start();
@@ -128,6 +128,77 @@ fn nodes_that_all_run_found_a_cluster_whatever_their_names_also_resolve_to() {
         node_with_hosts(&cluster, &format!("n{number}"), &arguments)
     });
     wait_until_current(&nodes);
+}
+
+#[test]
+fn replacing_a_lost_seed_with_a_running_member_brings_the_data() {
+    let (cluster, (_socket, lost)) = (Cluster::new(), silent_seed());
+    let a = cluster.node("a", &[]);
+    a.api.expect(200, &format!("PUT {FLAG}"), "off");
+    let mut b = cluster.node("b", &["--join", &lost]);
+    b.stop();
+    b.set_flag("--join", Some(host(&a)));
+    b.start();
+    wait_until_current([&b]);
+    assert_eq!(b.api.call(&format!("GET {FLAG}"), "").unwrap(), (200, "off".into()));
+}
+
+#[test]
+fn a_single_node_becomes_current_when_its_own_name_resolves_late() {
+    let Some(cluster) = with_hosts("127.0.0.1 pod\n") else { return };
+    let mut node = node_with_hosts(&cluster, "a", "--listen 127.0.0.1:7000 --join pod:7000");
+    wait_until_current([&node]);
+    node.api.expect(200, &format!("PUT {FLAG}"), "off");
+    for stale in ["127.0.0.9 pod\n", ""] {
+        node.stop();
+        cluster.write("hosts", stale);
+        node.start();
+        wait_until("the node has tried its seed", || {
+            node.api.get("/v1/members").to_string().contains("at its seeds: pod:7000 (")
+        });
+        cluster.write("hosts", "127.0.0.1 pod\n");
+        wait_until_current([&node]);
+    }
+}
+
+#[test]
+fn machines_whose_own_names_resolve_to_loopback_found_a_cluster() {
+    let Some(cluster) = with_hosts("") else { return };
+    shell("for i in 1 2 3; do ip address add 10.0.0.$i/32 dev lo; done");
+    // A seed can have the name of the node, of the machine, or of both.
+    let nodes =
+        [(1, "n1", "n1"), (2, "n2", "box"), (3, "third", "n3")].map(|(me, name, machine)| {
+            let hosts =
+                String::from_iter((1..=3).map(|it| format!("10.0.0.{it} n{it}.lan n{it}\n")));
+            let file = format!("hosts-{me}");
+            cluster.write(&file, &hosts.replace(&format!("10.0.0.{me}"), "127.0.1.1"));
+            let script = format!(
+                "hostname {machine}; mount --bind {} /etc/hosts; exec \"$@\"",
+                cluster.path(&file)
+            );
+            let program = ["unshare", "--mount", "--uts", "sh", "-ec", &script, "sh", GOSSIPERD];
+            let flags = format!(
+                "--listen 10.0.0.{me}:7000 --http 127.0.0.1:0 --join n1:7000,n2:7000,n3.lan:7000"
+            );
+            cluster.node_with(&program, name, &Vec::from_iter(flags.split(' ')))
+        });
+    wait_until_current(&nodes);
+}
+
+#[test]
+fn a_seed_that_may_be_another_node_has_to_answer() {
+    let Some(cluster) = with_hosts("127.0.1.1 a cloned\n10.0.0.2 a.lan\n") else { return };
+    shell("ip address add 10.0.0.1/32 dev lo");
+    let flags = "--listen 10.0.0.1:7000 --join a:7000,a:7001,a.lan:7000,cloned:7000";
+    let [warning] = warnings_of([&node_with_hosts(&cluster, "a", flags)]);
+    assert!(warning.contains("data: a.lan:7000, a:7001, cloned:7000."), "{warning}");
+}
+
+#[test]
+fn a_node_behind_a_nat_recognizes_the_seed_that_it_advertises() {
+    let Some(cluster) = with_hosts("") else { return };
+    let flags = "--listen 127.0.0.1:7000 --join 10.0.0.9:7000 --advertise 10.0.0.9:7000";
+    wait_until_current([&node_with_hosts(&cluster, "a", flags)]);
 }
 
 #[test]

@@ -113,6 +113,17 @@ fn a_member_that_was_just_heard_is_not_said_to_send_nothing() {
 }
 
 #[test]
+fn packets_from_an_address_that_another_member_has_taken_prove_nothing() {
+    let mut story = Story::new();
+    story.fail(Cause::NoAnswer, false, 10);
+    for second in [20, 40, 60] {
+        story.hear(second - 8);
+        story.outages.on_failed("b", Cause::NoAnswer, Vec::new(), false, story.at(second));
+        assert_eq!(story.health(false, second).cause, Some(Cause::Silent));
+    }
+}
+
+#[test]
 fn a_shutdown_says_nothing_about_a_later_run() {
     let mut story = Story::new();
     story.connect(1, 0);

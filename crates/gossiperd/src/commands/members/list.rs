@@ -10,6 +10,8 @@ use gossiperd_client::escape;
 
 use crate::commands::format::Format;
 
+const INDENT: &str = "  ";
+
 /// A member, and what the cluster query says about it.
 pub(super) struct Row {
     pub(super) member: Member,
@@ -116,6 +118,22 @@ pub(super) fn table(rows: &[Row], status: Option<String>) -> Vec<String> {
     lines
 }
 
+/// Breaks a line between words, and indents the further lines. A word that fits into no line stays whole.
+pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
+    let (mut lines, mut line, mut columns) = (Vec::new(), String::new(), 0);
+    for word in text.split_inclusive(' ') {
+        let length = word.trim_end().chars().count();
+        if length > 0 && columns > 0 && columns + length > width {
+            lines.push(line.trim_end().to_owned());
+            (line, columns) = (INDENT.to_owned(), INDENT.len());
+        }
+        line.push_str(word);
+        columns += word.chars().count();
+    }
+    lines.push(line);
+    lines
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
@@ -157,6 +175,18 @@ mod tests {
                 "d                    unreachable  1m 1s",
             ]
         );
+    }
+
+    #[test]
+    fn lines_break_only_between_words_and_only_if_they_must() {
+        for text in table(&rows(), None) {
+            for width in 1..80 {
+                let lines = wrap(&text, width);
+                assert!(lines.join(" ").split_whitespace().eq(text.split_whitespace()));
+                assert!(lines.iter().all(|it| it.len() <= width || !it.trim().contains(' ')));
+                assert!(text.len() > width || lines == [&*text]);
+            }
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Output on a terminal. `script` of util-linux provides one.
 
 use std::io::Write as _;
+use std::net::UdpSocket;
 use std::process::{Command, Stdio};
 
 use crate::skip;
@@ -55,4 +56,20 @@ fn one_ctrl_d_ends_a_publish_without_lines() {
     process.0.stdin.as_mut().unwrap().write_all(b"\x04").unwrap();
     wait_until("it has ended", || process.0.try_wait().unwrap().is_some());
     assert!(process.0.wait().unwrap().success());
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs util-linux")]
+fn the_sentences_of_members_fit_the_terminal() {
+    let Some(script) = skip::find_program(&["script"]) else { return };
+    let (cluster, silent) = (Cluster::new(), UdpSocket::bind("127.0.0.1:0").unwrap());
+    let node = cluster.node("a", &["--join", &silent.local_addr().unwrap().to_string()]);
+    let mut command = Command::new(script);
+    command.args(["-qc", &format!("stty cols 80 rows 24; '{GOSSIPERD}' members"), "/dev/null"]);
+    command.env("GOSSIPERD_URL", node.api.url()).stdin(Stdio::null());
+    wait_until("the node gives its advice", || {
+        let screen = String::from_utf8(command.output().unwrap().stdout).unwrap();
+        assert!(screen.lines().all(|line| line.len() <= 80), "{screen}");
+        screen.contains("--advertise")
+    });
 }
