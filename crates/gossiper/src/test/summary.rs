@@ -54,7 +54,12 @@ pub(super) fn failure(results: &Results, files: &Files, rows: usize) -> String {
 /// screen. A pipe first gets all reasons and figures, which scripts read.
 pub(super) fn tail(results: &Results, files: &Files, folder: &Path, after: &str) -> String {
     let report = folder.join("report.html");
-    let end = format!("\nrepeat  {}\nreport  {}\n{after}", results.plan.command, report.display());
+    let logs = match files.quotes_stderr(results) {
+        true => format!("logs    {}\n", folder.join("node-logs").display()),
+        false => String::new(),
+    };
+    let end =
+        format!("\nrepeat  {}\nreport  {}\n{logs}{after}", results.plan.command, report.display());
     let end = end.trim_end();
     let run = results.figures.valid;
     let of_challenge = results.challenge.as_ref().and_then(|it| it.verdict(run));

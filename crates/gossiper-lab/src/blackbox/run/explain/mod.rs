@@ -214,6 +214,12 @@ impl Files {
         self.explanation.story(results).has_evidence()
     }
 
+    /// Whether the story quotes a node's stderr. This is internal.
+    #[doc(hidden)]
+    pub fn quotes_stderr(&self, results: &Results) -> bool {
+        !self.explanation.story(results).log.1.is_empty()
+    }
+
     /// Writes the whole story for the report, if there is a story. This is internal.
     #[doc(hidden)]
     pub fn write_evidence(&self, results: &Results, folder: &Path) -> io::Result<()> {

@@ -266,7 +266,8 @@ impl<'a> Traffic<'a> {
     pub(super) fn shows_values(&self) -> bool {
         let end = self.run.transcript.full_since.map(|it| self.run.since_start(it));
         let (mut learned, mut shown) = (0, 0);
-        for value in self.values() {
+        // A node that misreads a field may store 0 without any message that has value 0.
+        for value in self.values().skip(1) {
             let origin = self.run.propagation.origin(value);
             for (node, at) in self.run.propagation.arrivals(value).enumerate() {
                 if origin != Some(node as u32) && at.is_some_and(|at| end.is_none_or(|it| at < it))

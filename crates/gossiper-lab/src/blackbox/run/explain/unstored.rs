@@ -25,7 +25,8 @@ impl Teller<'_> {
         let (stored, ignored): (Vec<_>, Vec<_>) =
             all.partition(|&(value, to)| traffic.holds(value, to));
         let separates = |test: &dyn Fn(u32, usize) -> bool| {
-            let stored = stored.iter().step_by(stored.len().div_ceil(EXAMINED_MAX).max(1));
+            let step = stored.len().div_ceil(EXAMINED_MAX).max(1);
+            let stored = stored.iter().step_by(step).filter(|it| it.0 != 0);
             alike.iter().all(|it| test(it.value, it.link.1))
                 && is_rule(stored.map(|&(value, to)| !test(value, to)))
         };
@@ -78,6 +79,9 @@ impl Teller<'_> {
             counted(stored.len() + ignored.len(), "new value"),
             if stored.is_empty() { "none".to_owned() } else { stored.len().to_string() }
         ));
+        if !stored.is_empty() && stored.iter().all(|it| it.0 == 0) {
+            self.fact("Only value 0 was stored, and 0 is also what Go reads from a missing field.");
+        }
         match traffic.answer(receipt) {
             Some(answer) if answer.kind == "error" => {
                 self.fact(format!("{to} answered {}", cut(answer.body, 170)));
@@ -143,10 +147,9 @@ impl Teller<'_> {
             ),
         });
         self.story.headline = match with {
-            Some((at, _)) => format!(
-                "Value {value} vanished from {name} between {} ms and {} ms.",
-                at.ms, without.0.ms
-            ),
+            Some((at, _)) => {
+                format!("{name} returned value {value} for the last time at {} ms.", at.ms)
+            }
             None => format!(
                 "{name} got value {value} at {} ms, and its next read already lacked that value.",
                 arrived.ms

@@ -197,6 +197,9 @@ impl Teller<'_> {
         let Some(first) = typical.get(typical.len() / 3).map(|it| firsts[&it.at]) else { return };
         let chain: Vec<_> =
             pairs.iter().map(|it| it.0).filter(|it| firsts[&it.at].at == first.at).collect();
+        if is_late && answered_at(first).is_some_and(|at| chain[0].at < at) {
+            self.fact("The first repeat leaves before an answer can arrive, and the late answer stops nothing.");
+        }
         self.shows_ids = true;
         self.message(Need::Helpful, first, "");
         self.message(Need::Helpful, chain[0], "repeat 1");
