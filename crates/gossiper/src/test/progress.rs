@@ -85,7 +85,7 @@ fn state(run: &Run, passed: Duration, label: Option<&str>) -> String {
         Phase::Over => "done",
     };
     if let Some(label) = label {
-        return format!("{label}: {phase}");
+        return format!("{label}: {} s, {phase}", passed.as_secs());
     }
     let operations = run.history().operations().len();
     let messages = run.messages();

@@ -20,7 +20,7 @@ fn bad_arguments_are_explained_and_end_with_254() {
         (&["-w", "echo"], "give a node program that echoes"),
         (
             &["--challenge", "3f"],
-            "no broadcast challenge is called \"3f\": 3a, 3b, 3c, 3d, or 3e; challenge 2",
+            "no broadcast challenge is called \"3f\": 3a, 3b, 3c, 3d, or 3e; 3 runs all five",
         ),
         (&["--node-count", "0"], "a whole number from 1 to 10000"),
         (&["--node-count", "five"], "a whole number from 1 to 10000"),

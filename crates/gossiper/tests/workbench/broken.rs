@@ -161,8 +161,8 @@ fn a_run_without_reads_that_succeed_is_invalid_and_one_without_values_unknown() 
 }
 
 fn a_node_that_exits_ends_the_run_with_its_last_words() -> Check {
-    let exits = Running::small("exits --only n2", &["--rate", "60"]);
-    let told = Running::small("exits", &["--log-stderr"]);
+    let exits = Running::small("exits --only n2", &["--rate", "60", "--time-limit", "600"]);
+    let told = Running::small("exits", &["--log-stderr", "--time-limit", "600"]);
     Box::new(move || {
         let exits = exits.finish();
         exits.expect(255, false);
@@ -206,7 +206,7 @@ fn a_node_that_hangs_is_named_and_costs_availability() {
     assert_eq!(at_init.results()["phases_ms"]["main"], json!(null));
 
     // The node's own client waits, and all others go on.
-    let one = one.finish();
+    let one = one.finish_with(|run| run.count("nodes/2/ops/failed") > 0);
     one.expect(1, false);
     assert!(one.reasons()[0].starts_with("n2 hangs: it answered nothing after "), "{one}");
     one.expect_reason(&["Maelstrom would accept this run, because"]);
@@ -216,7 +216,8 @@ fn a_node_that_hangs_is_named_and_costs_availability() {
     let others = ["n0", "n1", "n3", "n4"].map(|node| format!("{node} did not answer"));
     assert!(!others.iter().any(|says| one.stderr.contains(says)), "{one}");
 
-    let all = all.finish();
+    let all =
+        all.finish_with(|run| (0..5).all(|it| run.count(&format!("nodes/{it}/ops/failed")) > 0));
     all.expect(1, false);
     // Nodes that stop in the same way share a sentence. That depends on their last request.
     let reasons = all.reasons();

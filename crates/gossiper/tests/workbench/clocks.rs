@@ -36,9 +36,14 @@ fn an_escape_in_the_middle_of_a_run_is_a_refusal_and_no_verdict() {
 
 #[test]
 fn an_idle_node_gets_fewer_probes_and_the_same_figures() {
-    let flags = "--virtual --seed 1 --time-limit 10 --rate 2 --latency 50 --nemesis partition";
-    let restless = HYBRID.replace("json.loads(line)", "time.time() and json.loads(line)");
-    let Some((idle, polled)) = start(HYBRID, flags).zip(start(&restless, flags)) else { return };
+    let flags = "--virtual --seed 1 --time-limit 10 --rate 2 --latency 500";
+    // Nodes are polled only if their messages hide the values.
+    let opaque = include_str!("../../../../examples/node.py")
+        .replace(r#""message": value"#, r#""message": ~value"#)
+        .replace(r#"body["message"]"#, r#"max(body["message"], ~body["message"])"#)
+        .replace("import sys", "import sys, time");
+    let restless = opaque.replace("json.loads(line)", "time.time() and json.loads(line)");
+    let Some((idle, polled)) = start(&opaque, flags).zip(start(&restless, flags)) else { return };
     let (idle, polled) = (idle.finish(), polled.finish());
     assert!(idle.count("host/probes") < polled.count("host/probes"));
     assert_eq!(idle.results()["set"], polled.results()["set"]);
