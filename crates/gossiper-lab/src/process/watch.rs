@@ -21,6 +21,8 @@ const AT_ONCE_MAX: usize = 100;
 pub(super) struct Watch {
     /// For each node, when it was last sampled, and how long it had waited for a CPU until then.
     samples: Vec<(Instant, Duration)>,
+    /// The CPU time of each node at its last sample in the setup.
+    cpu: Vec<Duration>,
     turn: usize,
     next_turn: Instant,
     is_setting_up: bool,
@@ -29,7 +31,8 @@ pub(super) struct Watch {
 impl Watch {
     pub(super) fn new(nodes: usize) -> Self {
         let samples = vec![(Instant::START, Duration::ZERO); nodes];
-        Self { samples, turn: 0, next_turn: Instant::START, is_setting_up: true }
+        let cpu = vec![Duration::ZERO; nodes];
+        Self { samples, cpu, turn: 0, next_turn: Instant::START, is_setting_up: true }
     }
 
     /// The host has finished a round of its loop, which should have ended by `due`.
@@ -52,7 +55,15 @@ impl Watch {
         for _ in 0..count {
             let waited = host.starved(self.turn);
             let (since, before) = std::mem::replace(&mut self.samples[self.turn], (now, waited));
-            let length = waited.saturating_sub(before);
+            let mut length = waited.saturating_sub(before);
+            // A launcher such as pyenv starts through short-lived children, whose waits the system
+            // forgets. So a node that is still busy starting has waited whenever it didn't run itself.
+            if was_setting_up && let Some((cpu, is_busy)) = host.activity(self.turn) {
+                let used = cpu.saturating_sub(std::mem::replace(&mut self.cpu[self.turn], cpu));
+                if is_busy {
+                    length = length.max((now - since).saturating_sub(used));
+                }
+            }
             if length > (now - since).mul_f64(WAIT_SHARE_MIN) {
                 run.stalls_mut().on_node(self.turn, since..now, length);
             }

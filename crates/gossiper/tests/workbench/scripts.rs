@@ -259,6 +259,19 @@ fn any_program_can_be_a_node() {
 }
 
 #[test]
+fn a_stall_during_the_setup_leaves_the_run_undecided() {
+    // The node stops gossiper, its parent, for longer than `init` may take.
+    let stall = "kill -STOP $PPID; sleep 11; kill -CONT $PPID\nvalues=\n";
+    let scratch = Scratch::new();
+    scratch.file("node.sh", &SCRIPT.replacen("values=\n", stall, 1));
+    let run =
+        Running::start_in(scratch, &["sh node.sh", "--challenge", "3a", "--out", "out"]).finish();
+    run.expect(2, serde_json::Value::Null);
+    let first = "\n\nChallenge 3a: undecided, because this machine was too slow\n";
+    assert!(run.stdout.contains(first), "{run}");
+}
+
+#[test]
 fn a_traceback_comes_first_although_the_node_goes_on_logging() {
     let panic = "printf \"thread 'timer' panicked at node.rs:3:5:\\nno peers\\n\" >&2\nvalues=\n";
     let scratch = Scratch::new();

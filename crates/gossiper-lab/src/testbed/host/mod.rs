@@ -330,6 +330,12 @@ impl Host {
         node.and_then(|node| os::usage(node.child.id())).map_or(Duration::ZERO, |it| it.starved)
     }
 
+    /// A node's own CPU time so far, and whether the node or one of its children wants to run now.
+    pub(crate) fn activity(&self, place: usize) -> Option<(Duration, bool)> {
+        let usage = os::usage(self.slots[place].node.as_ref()?.child.id())?;
+        Some((usage.cpu, !usage.is_blocked))
+    }
+
     /// The bytes of memory that a node occupies, as far as the system tells.
     pub fn memory(&self, place: usize) -> u64 {
         self.slots[place].node.as_ref().and_then(|node| os::memory(node.child.id())).unwrap_or(0)
