@@ -83,9 +83,10 @@ fn masked(text: &str) -> String {
 /// on its parameters, which the runs here don't have.
 fn certain(text: &str) -> Vec<String> {
     let text = masked(text);
-    let lines = text.lines().map(str::trim).filter(|line| {
-        !line.is_empty() && !line.starts_with("Challenge ") && !line.starts_with("To ")
-    });
+    let lines = text
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with("Challenge ") && *line != "…");
     // A figure follows its name after two spaces. Lists of values and nodes have any length.
     let end = |line: &str| ["  ", ": #", ": n#"].iter().filter_map(|end| line.find(end)).min();
     lines.map(|line| line[..end(line).unwrap_or(line.len())].to_owned()).collect()

@@ -73,10 +73,9 @@ impl Run {
     pub(super) fn excuse_text(&self, effect: &str) -> String {
         let span = self.phases.main.unwrap_or_default()..self.now;
         format!(
-            "This machine was too slow: it held up the nodes for at least {:.2} s of {:.0} s, which can \
+            "This machine was too slow: it held up the nodes for {:.2} s in all, which can \
              explain {effect}. Repeat the run on an idle machine, or with --virtual.",
             self.machine.stalls.of_any(&span).as_secs_f64(),
-            (span.end - span.start).as_secs_f64(),
         )
     }
 
