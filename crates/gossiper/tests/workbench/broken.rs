@@ -107,7 +107,8 @@ fn messages_that_cannot_be_carried_are_caught() -> Check {
     let kinds = ["prose --only n3", "stranger --only n3", "impostor --only n3"];
     let runs = kinds.map(|kind| Running::small(kind, &[]));
     Box::new(move || {
-        let [prose, stranger, impostor] = runs.map(Running::finish);
+        let [prose, stranger, impostor] =
+            runs.map(|run| run.finish_with(|run| run.count("set/attempted") > 20));
         for (run, says) in [
             (&prose, "n3 printed a line that is not a JSON message: \"now I know 10 values\""),
             (&stranger, "n3 sent a message to n99, which doesn't exist"),

@@ -26,10 +26,10 @@ const FROZEN_SHARE: f64 = 0.95;
 /// With a shorter recovery, the end of the main phase counts as a part of the recovery.
 const RECOVERY_MIN: Duration = Duration::from_secs(1);
 
-/// A node, and the time for which a client has waited for that node in vain.
+/// A node, and the time for which a client has waited for that node without an answer.
 pub(super) type Wait = (usize, Range<Instant>);
 
-/// What a run knows about its machine, and about the events that the machine may have caused.
+/// The stalls of a run, and the events that they may have caused.
 #[derive(Debug)]
 pub(super) struct Machine {
     pub(super) stalls: Stalls,
@@ -90,14 +90,14 @@ impl Run {
                 == Verdict::Invalid
         };
         let is_invalid = judgement.verdict == Verdict::Invalid;
-        // What fails even a run that is cut short doesn't depend on time.
+        // A failure that counts even in a run that is cut short doesn't depend on time.
         if is_invalid && fails(Terms { is_cut_short: true, ..Terms::default() }) {
             return None;
         }
         let answers_well = self.misconducts.list().is_empty() && self.errors.0.is_empty();
         if self.cut.is_some() {
             let wait = machine.failed_start.as_ref().filter(|_| answers_well)?;
-            // Not every system tells how long a node has waited for a CPU.
+            // Not every system reports how long a node has waited for a CPU.
             let are_others_slow = machine.latest_start > Some(Instant::START + INIT_TIMEOUT / 2);
             let effect = format!("why {} didn't start in time", self.config.nodes[wait.0]);
             return (machine.explains(wait) || are_others_slow).then(|| self.excuse_text(&effect));

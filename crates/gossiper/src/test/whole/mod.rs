@@ -42,7 +42,7 @@ const STAGES: [(&str, &[ChallengeArg]); 4] = [
 /// In real time, runs are cut off after this time, so that the command ends within three minutes.
 const TIME_MAX: Duration = Duration::from_secs(170);
 
-/// What all runs share.
+/// The settings that all runs share.
 struct Whole<'a> {
     args: &'a TestArgs,
     program: &'a Program,

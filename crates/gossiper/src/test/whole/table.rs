@@ -17,7 +17,7 @@ const ROWS: usize = 29;
 /// Short names for the limits of 3d and 3e, in their order.
 const LIMITS: [&str; 3] = ["messages/op", "median", "maximum"];
 
-/// What one run says about one challenge.
+/// The result of one run for one challenge.
 pub(super) struct Finding {
     pub(super) challenge: Challenge,
     pub(super) partition: Option<Partition>,
