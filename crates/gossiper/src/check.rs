@@ -14,7 +14,7 @@ use anstream::{AutoStream, ColorChoice};
 use clap::{Args, ValueEnum};
 use gossiper_lab::check::results::Criterion;
 use gossiper_lab::check::{
-    self, CaseFile, Layout, Options, Program, Rerun, Scope, Search, Task, Verdict,
+    self, CaseFile, Layout, Options, Program, Rerun, Scope, Search, Task, Timing, Verdict,
 };
 use gossiper_lab::testbed::{Strays, is_executable};
 use gossiper_lab::text::{counted, cut};
@@ -53,6 +53,7 @@ pub(crate) const RESULTS: &str = "results.json";
 /// is also piped in at once. Then copies of your program run in scenarios that are
 /// generated from a seed, and the task's rules judge all that they send. Copies
 /// of a Python program run in virtual time, so a failure repeats with its seed.
+/// On Linux for x86-64, so does a Cargo package, and Go or JavaScript with --virtual.
 ///
 ///   FAIL  the node breaks a sample or a rule of the task
 ///   WARN  the node differs from a sample, and the course's judge may refuse that
@@ -224,7 +225,7 @@ fn rerun(args: &CheckArgs, file: &Path) -> Result<u8, Failure> {
     let timing = Some(clock.timing()).filter(|_| clock.real_time || clock.is_virtual());
     let (_strays, progress) = (Strays::adopt(), Progress::start());
     let search = Search {
-        timing: timing.unwrap_or_else(|| saved.timing()),
+        timing: timing.unwrap_or_else(|| saved.timing()).in_any_language(),
         progress: &|text| progress.set(text),
         layout: Layout { hides_passes: false, ..layout(args) },
         ..Search::default()
@@ -280,7 +281,7 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
             is_strict: args.search.strict,
             fails_fast: args.fail_fast,
             layout: layout(args),
-            timing: args.search.clock.timing(),
+            timing: timing(args, &program),
             published: Some(&published.cases),
             rerun: None,
             folder: Some(&folder),
@@ -302,6 +303,18 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
         writeln!(out, "  WARNING: {warning}").map_err(crash)?;
     }
     verdict.map(exit_code)
+}
+
+/// The clock of the search. One thread at a time hides data races, such as Go's crash on an unlocked
+/// map. Rust's compiler rules those out, so only Rust is supervised without being asked.
+fn timing(args: &CheckArgs, program: &Program) -> Timing {
+    let clock = args.search.clock;
+    let is_wanted = clock.is_virtual() || program::is_built_by_cargo(&program.command);
+    // A grade must not depend on whether the grader's system allows tracing.
+    match is_wanted && args.grade_into.is_none() {
+        true => clock.timing().in_any_language(),
+        false => clock.timing(),
+    }
 }
 
 /// A terminal gets one screen, and a pipe or a file gets everything.

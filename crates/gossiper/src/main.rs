@@ -22,6 +22,8 @@ mod program;
 mod serve;
 #[cfg(any(unix, windows))]
 mod sim;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod supervise;
 #[cfg(any(unix, windows))]
 mod test;
 
@@ -36,6 +38,10 @@ fn main() -> std::process::ExitCode {
     use clap::{CommandFactory as _, Parser as _};
 
     let mut args = gossiper_lab::testbed::os::arguments();
+    #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+    if let Some(code) = supervise::run(&args) {
+        return code;
+    }
     if args.len() < 2 {
         if stdin().is_terminal() {
             // If stdout is closed, there is nothing left to do.

@@ -188,6 +188,12 @@ pub(crate) fn is_package(path: &Path) -> bool {
     is_rust(path) || Go::of(path).is_some()
 }
 
+/// Whether gossiper builds the program of a command from [`startable`] with Cargo.
+pub(crate) fn is_built_by_cargo(command: &[String]) -> bool {
+    let typed = as_typed(command);
+    typed.len() < command.len() && is_rust(Path::new(&typed[0]))
+}
+
 /// The command that starts this program's own node.
 pub(crate) fn own() -> Result<Vec<String>, String> {
     own_command("node")

@@ -18,6 +18,28 @@ pub enum Timing {
         /// Whether threads also switch at writes and flushes.
         has_races: bool,
     },
+    /// Virtual time for Python, and under the supervisor for other languages. Only the program
+    /// `gossiper` has a supervisor.
+    AnyLanguage {
+        /// Whether a program that can't run in virtual time runs in real time.
+        may_fall_back: bool,
+    },
+}
+
+impl Timing {
+    /// The same choice, extended from Python to the languages of the supervisor.
+    #[must_use]
+    pub fn in_any_language(self) -> Self {
+        match self {
+            Self::VirtualIfPossible => Self::AnyLanguage { may_fall_back: true },
+            Self::Virtual { has_races: false } => Self::AnyLanguage { may_fall_back: false },
+            other => other,
+        }
+    }
+
+    fn insists_on_virtual(self) -> bool {
+        matches!(self, Self::Virtual { .. } | Self::AnyLanguage { may_fall_back: false })
+    }
 }
 
 /// A program, and the clock that its copies run by from now on.
@@ -38,10 +60,12 @@ impl Timekeeper {
     /// If the user insists on virtual time, and the command rules that out.
     pub fn new(command: &[String], mut timing: Timing) -> Result<Self, Error> {
         let has_races = timing == Timing::Virtual { has_races: true };
-        let real = Program::new(command.to_vec()).with_races(has_races);
-        match (timing, real.with_clock(Clock::Virtual)) {
-            (Timing::Virtual { .. }, Err(_)) => drop(real.rehearsed()?),
-            (_, Err(why)) if why == Escape::foreign() => timing = Timing::Real,
+        let real = Program::new(command.to_vec())
+            .with_races(has_races)
+            .with_supervisor(matches!(timing, Timing::AnyLanguage { .. }));
+        match real.with_clock(Clock::Virtual) {
+            Err(_) if timing.insists_on_virtual() => drop(real.rehearsed()?),
+            Err(why) if why == Escape::foreign() => timing = Timing::Real,
             _ => {}
         }
         Ok(Self { timing: timing.into(), real: real.into(), rehearsed: RefCell::default() })
@@ -73,14 +97,16 @@ impl Timekeeper {
             Ok(result)
         });
         let Err(Error::Escaped(mut why)) = played else { return played };
+        if why.is_busy() && self.observed().is_none() {
+            real.busy_loop = Some(why.clone());
         // The observed program gets into the same loop, and then names its line.
-        if why.is_busy()
+        } else if why.is_busy()
             && let Err(Error::Escaped(again)) = real.observed().rehearsed().and_then(|it| play(&it))
             && again.is_busy()
         {
             why = real.busy_loop.insert(again).clone();
         }
-        if self.timing.get() != Timing::VirtualIfPossible {
+        if self.timing.get().insists_on_virtual() {
             return Err(why.into());
         }
         self.timing.set(Timing::Real);
@@ -89,9 +115,9 @@ impl Timekeeper {
         play(&real)
     }
 
-    /// The program in virtual time with an observer, unless its clock is real. No process is started.
+    /// The program in virtual time with an observer, if it is Python and its clock is virtual. No process is started.
     pub(super) fn observed(&self) -> Option<Program> {
         let program = self.real.borrow().observed().with_clock(Clock::Virtual).ok();
-        program.filter(|_| self.timing.get() != Timing::Real)
+        program.filter(|it| self.timing.get() != Timing::Real && it.is_observable())
     }
 }

@@ -5,9 +5,9 @@
 //! the time of its next decision, and takes the nodes' [`Output`]. That loop is the same under
 //! every clock.
 //!
-//! In virtual time, each node runs under the bootstrap in `python`, and does nothing between its
-//! `turns`. A program that does what the bootstrap can't control ends the run with an [`Escape`].
-//! The bootstrap can also report which lines of the program run, as `observations`.
+//! In virtual time, each node runs under a `launcher`, and does nothing between its
+//! `turns`. A program that does what the launcher can't control ends the run with an [`Escape`].
+//! The bootstrap in `python` can also report which lines of the program run, as `observations`.
 //!
 //! Messages travel on the `wire`, which also has the faults. It reports each step of a message, and each change of a
 //! node or of the faults, as an `event`.
@@ -18,6 +18,7 @@ mod error;
 mod event;
 mod filter;
 mod host;
+mod launcher;
 mod log;
 mod node;
 pub(crate) mod observations;
@@ -35,6 +36,7 @@ pub use self::error::{Error, Escape, HostError};
 pub(crate) use self::event::{Change, Event, Faults, Key, MessageEvent, Transition, key};
 pub(crate) use self::filter::{Content, ContentFilter};
 pub use self::host::{Host, Output};
+pub use self::launcher::SUPERVISE;
 pub use self::observations::SourceLine;
 pub(crate) use self::os::free_memory;
 pub use self::os::{Strays, allow_files_for, is_executable, is_installed};

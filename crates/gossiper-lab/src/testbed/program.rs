@@ -5,14 +5,13 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::launcher::{self, Launcher};
 use super::observations::SpanId;
-use super::python::Python;
 use super::{Error, Escape, Host, Output, os, script};
 use crate::lines;
 use crate::topology::Topology;
@@ -47,7 +46,8 @@ pub struct Program {
     folder: Option<PathBuf>,
     clock: Clock,
     /// `None` exactly if the clock is real.
-    python: Option<Arc<Python>>,
+    launcher: Option<Launcher>,
+    may_supervise: bool,
     may_fork: bool,
     pub(super) may_run_ahead: bool,
     pub(crate) has_races: bool,
@@ -66,7 +66,8 @@ impl Program {
             command,
             folder: None,
             clock,
-            python: None,
+            launcher: None,
+            may_supervise: false,
             may_fork: true,
             may_run_ahead: true,
             has_races: false,
@@ -87,8 +88,23 @@ impl Program {
     ///
     /// If the clock isn't real, and the command doesn't start a Python file.
     pub fn with_clock(&self, clock: Clock) -> Result<Self, Escape> {
-        let python = (clock != Clock::Real).then(|| Python::of(&self.command, self.folder()));
-        Ok(Self { clock, python: python.transpose()?.map(Arc::new), ..self.clone() })
+        let may_supervise = self.may_supervise && !self.has_races;
+        let launcher = (clock != Clock::Real)
+            .then(|| Launcher::of(&self.command, self.folder(), may_supervise));
+        Ok(Self { clock, launcher: launcher.transpose()?, ..self.clone() })
+    }
+
+    /// Sets whether [`Self::with_clock`] also accepts other languages, where the system has a supervisor.
+    /// This is internal, because the running program must have the command [`SUPERVISE`](super::SUPERVISE).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_supervisor(self, may_supervise: bool) -> Self {
+        Self { may_supervise, ..self }
+    }
+
+    /// Whether the nodes run under the supervisor, which knows nothing about their source.
+    pub(crate) fn is_supervised(&self) -> bool {
+        matches!(self.launcher, Some(Launcher::Supervisor))
     }
 
     /// Sets whether threads also switch at writes and flushes, by the seed. Real time ignores it.
@@ -102,9 +118,9 @@ impl Program {
         Self { is_observed: true, ..self.clone() }
     }
 
-    /// Whether the nodes can report their lines, as only Python programs in virtual time can.
+    /// Whether the nodes can report the lines that they run. Only Python in virtual time can.
     pub(crate) fn is_observable(&self) -> bool {
-        self.python.is_some()
+        matches!(self.launcher, Some(Launcher::Python(_)))
     }
 
     /// The same observed program, whose nodes also report their values in these spans.
@@ -150,21 +166,19 @@ impl Program {
     }
 
     /// The same program in virtual time, after a rehearsal: one node gets a few requests, twice, in
-    /// separate interpreters. That finds most escapes before a run, and those that only show as
+    /// separate processes. That finds most escapes before a run, and those that only show as
     /// different output.
     ///
     /// # Errors
     ///
     /// If the program can't run in virtual time, or can't be started.
     pub fn rehearsed(&self) -> Result<Self, Error> {
-        let program = match self.with_clock(Clock::Virtual) {
-            Ok(program) => program,
-            Err(escape) => {
-                // That a file is missing, or can't be started, is the more useful error.
-                Host::new(self.clone(), 1, 0)?.start(0, None)?;
-                return Err(escape.into());
-            }
-        };
+        let program = self.with_clock(Clock::Virtual);
+        if program.as_ref().map_or(true, Self::is_supervised) {
+            // That a file is missing, or can't be started, is a more useful error than an escape.
+            Host::new(self.clone(), 1, 0)?.start(0, None)?;
+        }
+        let program = program?;
         let mut spawned = None;
         let forked = thread::scope(|scope| {
             os::spawn(scope, || spawned = Some(rehearse(program.clone().without_forks())));
@@ -181,13 +195,17 @@ impl Program {
     }
 
     pub(super) fn start(&self) -> io::Result<os::Started> {
-        if let Some(python) = &self.python {
+        if let Some(Launcher::Python(python)) = &self.launcher {
             return python.start(self.folder(), self.may_fork, self.is_observed);
         }
         let unnamed = || io::Error::new(io::ErrorKind::InvalidInput, "no program is named");
         let (program, args) = self.command.split_first().ok_or_else(unnamed)?;
         script::refuse_flawed(program)?;
-        let mut command = Command::new(program);
+        let mut command = if self.is_supervised() {
+            launcher::supervised(program)?
+        } else {
+            Command::new(program)
+        };
         command.args(args);
         if let Some(folder) = &self.folder {
             command.current_dir(folder);

@@ -1,4 +1,4 @@
-//! When a node in virtual time runs, and the host's side of the protocol with its bootstrap.
+//! When a node in virtual time runs, and the host's side of the protocol with its launcher.
 //!
 //! All numbers are decimal, and times are nanoseconds.
 //!

@@ -10,10 +10,13 @@ const CLOCK: &str = "Clock";
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct ClockArgs {
-    /// Run Python nodes in virtual time, and refuse a program for which that is impossible
+    /// Run the nodes in virtual time, and refuse a program for which that is impossible
     ///
     /// gossiper then controls the program's clock, its random choices, and the order of its
     /// threads. A handler takes no virtual time, so only a run in real time shows a slow one.
+    ///
+    /// Python files run in virtual time on every system. Rust, Go, and JavaScript do so on Linux for
+    /// x86-64, in `check`, `test`, and `compare`.
     #[arg(long = "virtual", help_heading = CLOCK)]
     is_virtual: bool,
 
@@ -21,7 +24,7 @@ pub(crate) struct ClockArgs {
     #[arg(long, conflicts_with_all = ["is_virtual", "races"], help_heading = CLOCK)]
     pub(crate) real_time: bool,
 
-    /// Also switch between a node's threads at writes and flushes, by the seed; implies --virtual
+    /// Also switch between a Python node's threads at writes and flushes, by the seed; implies --virtual
     #[arg(long, help_heading = CLOCK)]
     pub(crate) races: bool,
 }
@@ -58,7 +61,7 @@ impl ClockArgs {
 
     /// A program under [the clock](Self::clock) of a command whose default is real time. Errors call it `name`.
     pub(crate) fn program(self, command: Vec<String>, name: &str) -> Result<Program, Failure> {
-        let program = Program::new(command).with_races(self.races);
+        let program = Program::new(command).with_races(self.races).with_supervisor(true);
         match self.is_virtual() {
             true => program.rehearsed().map_err(|error| self.failure(name, error)),
             false => Ok(program),

@@ -36,17 +36,20 @@ pub(crate) struct RunArgs {
 }
 
 pub(crate) fn run(RunArgs { file_and_args }: &RunArgs) -> Result<u8, Failure> {
-    let file = &file_and_args[0];
-    let command = match (Rust::of(file), Go::of(file)) {
-        (Some(rust), _) => rust.command(),
-        (None, Some(go)) => go.command(),
-        (None, None) => command(file, false),
-    };
-    let mut command = command.map_err(crash)?;
+    let mut command = built(&file_and_args[0]).map_err(crash)?;
     command.args(&file_and_args[1..]);
     os::replace_process(&mut command).map_err(|error| {
         crash(format!("cannot start {}: {error}", command.get_program().display()))
     })
+}
+
+/// The command that starts the build of a source file or a package.
+pub(crate) fn built(file: &Path) -> Result<Command, String> {
+    match (Rust::of(file), Go::of(file)) {
+        (Some(rust), _) => rust.command(),
+        (None, Some(go)) => go.command(),
+        (None, None) => command(file, false),
+    }
 }
 
 /// The command that runs a source file. Builds the file if it has changed, or if the build `is_forced`.

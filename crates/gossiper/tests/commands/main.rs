@@ -14,4 +14,6 @@ mod saved_files;
 mod simulate;
 #[path = "../skip/mod.rs"]
 mod skip;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod supervisor;
 mod verdicts;

@@ -73,7 +73,7 @@ fn an_escape_falls_back_on_real_time_unless_the_user_insists() {
         let (code, text) = check(&python, FANOUT, &changes, &[&QUICK[..], &["--virtual"]].concat());
         assert!(code == Some(254) && text.contains(reason) && !text.contains("FAIL"), "{text}");
     });
-    let (code, text) = gossiper(&["check", "--task", "fanout", "--virtual"], "");
+    let (code, text) = gossiper(&["check", "--task", "fanout", "--races"], "");
     assert!(code == Some(254) && text.contains("it isn't a Python file"), "{text}");
 }
 

@@ -30,6 +30,7 @@ mod skip;
 mod solutions;
 mod start_page;
 mod starter;
+mod supervised;
 mod timers;
 mod verdicts;
 

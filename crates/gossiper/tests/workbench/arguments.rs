@@ -53,7 +53,7 @@ fn bad_arguments_are_explained_and_end_with_254() {
         (&["--bin", ""], "names no program"),
         (&["--frobnicate"], "unexpected argument '--frobnicate'"),
         (&["node.py", "--time-limt", "5"], "a similar argument exists: '--time-limit'"),
-        (&["--virtual", "true"], "virtual time, because it isn't a Python file"),
+        (&["--races", "true"], "virtual time, because it isn't a Python file"),
     ] {
         let run = refused(args);
         assert_eq!(run.code, Some(254), "{run}");

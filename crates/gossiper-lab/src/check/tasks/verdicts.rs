@@ -155,8 +155,14 @@ their answers for {limit:?} in all. That is {WAITS_FACTOR} times --time-limit, w
         1 => format!("seed {}", search.seed),
         count => format!("{count} seeds"),
     };
+    // Under the supervisor, one thread runs at a time, and there is no --races.
+    let races = if subject.program.is_supervised() {
+        ", and --real-time also tries races between threads"
+    } else {
+        ""
+    };
     format!(
-        "{played} from {seeds} proved no rule broken{cut_short} ({took:.1} s); --seeds tries more"
+        "{played} from {seeds} proved no rule broken{cut_short} ({took:.1} s); --seeds tries more{races}"
     )
 }
 

@@ -338,7 +338,11 @@ impl Host {
 
     /// The bytes of memory that a node occupies, as far as the system tells.
     pub fn memory(&self, place: usize) -> u64 {
-        self.slots[place].node.as_ref().and_then(|node| os::memory(node.child.id())).unwrap_or(0)
+        let Some(node) = &self.slots[place].node else { return 0 };
+        match self.program.is_supervised() {
+            true => os::memory_below(node.child.id()).iter().sum(),
+            false => os::memory(node.child.id()).unwrap_or(0),
+        }
     }
 
     /// Reads once from a pipe in real time. Returns whether it may have more.

@@ -45,6 +45,9 @@ pub(crate) use self::side::{ExitStatus, spawn};
 /// environment is.
 pub(super) const KEEPS_IMAGES: bool = cfg!(target_family = "wasm");
 
+/// Whether the crate gossiper-supervisor works on this system.
+pub(super) const HAS_SUPERVISOR: bool = cfg!(all(target_os = "linux", target_arch = "x86_64"));
+
 const PIPES: [Pipe; 3] = [Pipe::Stdin, Pipe::Stdout, Pipe::Stderr];
 
 /// A new process, and its pipes.
@@ -67,7 +70,7 @@ pub(crate) enum Pipe {
 /// The figures of a process since its start.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Usage {
-    /// The CPU time of all its threads.
+    /// The CPU time of all its threads, and of its living descendants.
     pub(super) cpu: Duration,
     /// How long it has waited for a CPU, by the thread that has waited longest.
     pub(super) starved: Duration,

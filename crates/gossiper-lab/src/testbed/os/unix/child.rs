@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use mio::unix::pipe;
 pub(crate) use mio::unix::pipe::{Receiver as Reader, Sender as Writer};
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, waitpgid};
 
 use super::ForkServer;
 use crate::testbed::os::Started;
@@ -98,6 +98,8 @@ impl Child {
         if !std::mem::replace(&mut self.is_killed, true) {
             self.signal(Signal::KILL);
             self.collect(true);
+            // If this process adopts orphans, each supervisor would leave its node behind as a zombie.
+            while waitpgid(self.pid, WaitOptions::empty()).is_ok() {}
         }
     }
 

@@ -20,9 +20,12 @@ pub(crate) fn usage(process: u32) -> Option<Usage> {
         let waited = figures.split(' ').nth(1).and_then(|ns| ns.parse().ok());
         usage.starved = usage.starved.max(Duration::from_nanos(waited.unwrap_or(0)));
     }
-    // A wrapper such as that of pyenv waits for its children before it starts Python.
-    let mut children = super::strays::children(&process.to_string());
-    usage.is_blocked &= children.all(|child| self::usage(child).is_some_and(|it| it.is_blocked));
+    // A wrapper such as that of pyenv waits for its children before it starts Python, and a supervisor
+    // waits while its node computes.
+    for child in super::strays::children(&process.to_string()).map(self::usage) {
+        usage.is_blocked &= child.is_some_and(|it| it.is_blocked);
+        usage.cpu += child.map_or(Duration::ZERO, |it| it.cpu);
+    }
     Some(usage)
 }
 

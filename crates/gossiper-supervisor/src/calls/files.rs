@@ -1,0 +1,128 @@
+//! The calls that wait for files, and those that can make a file ready.
+//!
+//! Docker denies `pidfd_getfd`, so the supervisor can't poll the node's files itself. Instead, it lets
+//! the waiting thread poll with a timeout of zero, and again whenever a file may have changed.
+
+use std::fs;
+
+use nix::errno::Errno;
+use nix::libc;
+
+use super::Outcome;
+use crate::clock::{Deadline, MILLISECOND};
+use crate::descriptors::{Descriptor, Kind};
+use crate::halt::{Result, escape};
+use crate::host;
+use crate::node::Node;
+use crate::threads::Event;
+use crate::tracee::{Call, failure};
+
+impl Node {
+    pub(super) fn read(&mut self, call: Call) -> Result<Outcome> {
+        let [number, buffer, third, fourth, ..] = call.args();
+        let Descriptor { kind, blocks } = self.descriptors.get(number)?;
+        let may_wait = match call.number() {
+            libc::SYS_recvfrom => fourth as i32 & libc::MSG_DONTWAIT == 0,
+            libc::SYS_recvmsg => third as i32 & libc::MSG_DONTWAIT == 0,
+            _ => third > 0,
+        };
+        match kind {
+            Kind::Random if call.number() == libc::SYS_read => {
+                self.fill_randomly(buffer, third).map(Outcome::Answer)
+            }
+            Kind::Random => escape("reads /dev/urandom into several buffers"),
+            Kind::Input if blocks && may_wait && !self.descriptors.has_input()? => {
+                Ok(Outcome::Wait(Event::Input, Deadline::NEVER))
+            }
+            Kind::Channel if blocks && may_wait => self.read_channel(call),
+            // Reading makes space for a writer.
+            Kind::Channel => self.transfer(call),
+            Kind::Input | Kind::Output | Kind::Plain => Ok(Outcome::Pass),
+        }
+    }
+
+    fn read_channel(&mut self, call: Call) -> Result<Outcome> {
+        let pollfd = (libc::POLLIN as u64) << 32 | u64::from(call.args()[0] as u32);
+        let poll = call.with_number(libc::SYS_poll).with_arg(1, 1).with_arg(2, 0);
+        let ready = self.tracee.execute_with(poll, 0, [pollfd, 0])?;
+        if ready == 0 {
+            return Ok(Outcome::Wait(Event::Files, Deadline::NEVER));
+        }
+        self.descriptors.note_change();
+        Ok(Outcome::Repeat)
+    }
+
+    pub(super) fn poll(&mut self, call: Call) -> Result<Outcome> {
+        let outcome = self.await_files(call, 2)?;
+        self.descriptors.is_input_polled |= matches!(outcome, Outcome::Wait(..));
+        Ok(outcome)
+    }
+
+    pub(super) fn epoll_wait(&mut self, call: Call) -> Result<Outcome> {
+        self.await_files(call, 3)
+    }
+
+    /// Tries a call whose argument `index` is its timeout.
+    fn await_files(&mut self, call: Call, index: usize) -> Result<Outcome> {
+        host::await_space()?;
+        let timeout = call.args()[index];
+        let (span, ready) = match call.number() {
+            libc::SYS_ppoll | libc::SYS_epoll_pwait2 => {
+                (self.timespec(timeout)?, self.tracee.execute_with(call, index, [0, 0])?)
+            }
+            // A negative number of milliseconds means that there is no timeout.
+            _ => (
+                u64::try_from(timeout as i32).ok().map(|it| it * MILLISECOND),
+                self.tracee.execute(call.with_arg(index, 0))?,
+            ),
+        };
+        Ok(match ready != 0 || span == Some(0) {
+            true => Outcome::Answer(ready),
+            false => Outcome::Wait(Event::Files, self.clock.deadline(span)),
+        })
+    }
+
+    pub(super) fn epoll_ctl(&mut self, call: Call) -> Result<Outcome> {
+        let kind = self.descriptors.get(call.args()[2])?.kind;
+        self.descriptors.is_input_polled |= kind == Kind::Input;
+        self.transfer(call)
+    }
+
+    /// Handles `F_SETFL` and `FIONBIO`. The pipes to the host stay blocking, because the host's speed
+    /// would otherwise decide when Node.js finishes a long line.
+    pub(super) fn set_flags(&mut self, call: Call) -> Result<Outcome> {
+        if self.descriptors.get(call.args()[0])?.kind == Kind::Output {
+            return Ok(Outcome::Answer(0));
+        }
+        self.descriptors.forget();
+        Ok(Outcome::Pass)
+    }
+
+    pub(super) fn close(&mut self, _: Call) -> Result<Outcome> {
+        self.descriptors.forget();
+        Ok(Outcome::Pass)
+    }
+
+    pub(super) fn dup2(&mut self, call: Call) -> Result<Outcome> {
+        let [old, new, ..] = call.args();
+        // Writes to these two numbers aren't traced, so the pipe's reader would never wake up.
+        if matches!(new as i32, 1 | 2) && self.descriptors.get(old)?.kind == Kind::Channel {
+            return escape("redirects its output into a pipe of its own");
+        }
+        self.close(call)
+    }
+
+    pub(super) fn transfer(&mut self, _: Call) -> Result<Outcome> {
+        self.descriptors.note_change();
+        Ok(Outcome::Pass)
+    }
+
+    /// Node.js only probes for io_uring, and falls back on epoll. Another program may depend on it.
+    pub(super) fn io_uring_setup(&mut self, _: Call) -> Result<Outcome> {
+        let program = fs::read_link(format!("/proc/{}/exe", self.tracee.id()))?;
+        match program.ends_with("bin/node") || program.ends_with("bin/nodejs") {
+            true => Ok(Outcome::Answer(failure(Errno::ENOSYS))),
+            false => escape("uses io_uring"),
+        }
+    }
+}

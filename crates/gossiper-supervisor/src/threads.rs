@@ -1,0 +1,115 @@
+//! The threads that are ready, and those that wait. Both are served in the order of their arrival.
+
+use std::collections::VecDeque;
+
+use nix::errno::Errno;
+use nix::unistd::Pid;
+
+use crate::clock::Deadline;
+use crate::halt::Result;
+use crate::tracee::{Call, failure};
+
+/// The event that ends a wait before its deadline.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Event {
+    /// The thread only sleeps.
+    Nothing,
+    /// Another thread wakes this futex, with a mask that overlaps. The futex had this value.
+    Futex { address: u64, value: u32, mask: u32 },
+    /// Stdin has bytes, or has ended.
+    Input,
+    /// Some file may have become ready, so the thread must try its call again.
+    Files,
+}
+
+/// How a thread treats the call that it makes again after a rewind.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Retry {
+    /// If the call must wait again, it keeps this deadline.
+    Until(Deadline),
+    /// The call is known not to block.
+    Pass,
+}
+
+/// A thread whose registers are set, so that it can run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ready {
+    pub(crate) id: Pid,
+    pub(crate) retry: Option<Retry>,
+}
+
+#[derive(Debug)]
+struct Wait {
+    call: Call,
+    event: Event,
+    deadline: Deadline,
+}
+
+/// Every thread but the running one is in exactly one of the two lists.
+#[derive(Debug, Default)]
+pub(crate) struct Threads {
+    ready: VecDeque<Ready>,
+    waits: Vec<Wait>,
+}
+
+impl Threads {
+    pub(crate) fn push(&mut self, id: Pid) {
+        self.ready.push_back(Ready { id, retry: None });
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<Ready> {
+        self.ready.pop_front()
+    }
+
+    pub(crate) fn has_ready(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
+    pub(crate) fn wait(&mut self, call: Call, event: Event, deadline: Deadline) {
+        self.waits.push(Wait { call, event, deadline });
+    }
+
+    pub(crate) fn events(&mut self) -> impl Iterator<Item = &mut Event> {
+        self.waits.iter_mut().map(|wait| &mut wait.event)
+    }
+
+    /// Wakes up to `most` threads whose event has happened, and returns their number.
+    pub(crate) fn wake(
+        &mut self,
+        most: usize,
+        has_happened: impl Fn(Event) -> bool,
+    ) -> Result<usize> {
+        let before = self.ready.len();
+        for wait in self.waits.extract_if(.., |wait| has_happened(wait.event)).take(most) {
+            match wait.event {
+                Event::Nothing | Event::Futex { .. } => wait.call.answer(0)?,
+                Event::Input | Event::Files => wait.call.rewind()?,
+            }
+            let retry = (wait.event == Event::Files).then_some(Retry::Until(wait.deadline));
+            self.ready.push_back(Ready { id: wait.call.thread, retry });
+        }
+        Ok(self.ready.len() - before)
+    }
+
+    /// Takes the thread that has waited longest for stdin. The kernel hasn't run its `read` yet, so
+    /// the thread must run before another thread can take the bytes.
+    pub(crate) fn take_reader(&mut self) -> Option<Ready> {
+        let index = self.waits.iter().position(|wait| wait.event == Event::Input)?;
+        Some(Ready { id: self.waits.remove(index).call.thread, retry: None })
+    }
+
+    pub(crate) fn next_deadline(&self) -> Deadline {
+        self.waits.iter().map(|wait| wait.deadline).min().unwrap_or(Deadline::NEVER)
+    }
+
+    /// Ends the oldest wait that has this deadline.
+    pub(crate) fn time_out(&mut self, deadline: Deadline) -> Result<()> {
+        if let Some(index) = self.waits.iter().position(|wait| wait.deadline == deadline) {
+            let Wait { call, event, .. } = self.waits.remove(index);
+            let is_futex = matches!(event, Event::Futex { .. });
+            call.answer(if is_futex { failure(Errno::ETIMEDOUT) } else { 0 })?;
+            self.push(call.thread);
+        }
+        Ok(())
+    }
+}
