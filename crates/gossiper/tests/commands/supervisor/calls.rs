@@ -68,7 +68,7 @@ proptest! {
     #[test]
     fn every_wait_ends_soon_after_its_time_and_never_before(
         // The spans reach from nothing to three days.
-        span in (0..1_u64 << 48, 0..48).prop_map(|(span, shift)| span >> shift),
+        span in (0..1_u64 << 48, 0..48_u32).prop_map(|(span, shift)| span >> shift),
         seed: u64,
     ) {
         let Some(runtimes) = runtimes() else { return Ok(()) };
