@@ -43,7 +43,7 @@ pub(crate) struct Descriptors {
     process: Pid,
     /// The device and the inode of stdin, stdout, and stderr.
     standard: [(u64, u64); 3],
-    /// What `/proc` has said since the node last closed a file or changed its flags.
+    /// The files that were looked up in `/proc` since the node last closed a file or changed its flags.
     known: BTreeMap<i32, Descriptor>,
     /// `None` once the input has ended.
     stdin: Option<PipeWriter>,

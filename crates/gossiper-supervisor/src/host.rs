@@ -91,7 +91,7 @@ fn no_message() -> io::Error {
 }
 
 pub(crate) fn report(text: &str) {
-    // If the host has ended, nobody needs the report.
+    // The write fails only if the host has ended.
     let _ = io::stderr().write_all(format!("\0gossiper:{text}\n").as_bytes());
 }
 

@@ -21,7 +21,7 @@ const USER_CS: u64 = 0x33;
 /// Addresses above those that V8 chooses, and below those at which the kernel loads programs.
 const MAPPINGS: Range<u64> = 0x4100_0000_0000..0x5500_0000_0000;
 
-/// What the supervisor knows about the loaded program.
+/// The facts about the loaded program, which `exec` replaces.
 #[derive(Debug, Default)]
 pub(crate) struct Image {
     vdso: Range<u64>,

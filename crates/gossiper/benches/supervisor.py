@@ -33,8 +33,8 @@ TICK = "fn tick(&mut self, net: &Network) {"
 VARIANTS = {
     "fanout-back-to-sender": ("*peer != source", "*peer != source || true"),
     "fanout-same-peer-twice": (
-        "candidates.into_iter().take(K)",
-        "candidates.iter().take(K).map(|_| *fastrand::choice(&candidates).unwrap())",
+        "candidates.into_iter().take(self.k)",
+        "candidates.iter().take(self.k).map(|_| *fastrand::choice(&candidates).unwrap())",
     ),
     "rounds-dead-timer": (TICK, TICK + " return;"),
     "rounds-fixed-peers": ("fastrand::shuffle(&mut candidates);", ""),

@@ -25,7 +25,7 @@ use crate::tracee::{Call, failure};
 /// All system calls of x86-64 have lower numbers.
 const NUMBERS_END: i64 = 512;
 
-/// What happens to a call, and to its thread.
+/// The supervisor's decision about a call and its thread.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Outcome {
     /// The kernel runs the call.
