@@ -48,7 +48,10 @@ impl Probes {
         if is_probed && Some(probed.given_at) < probed.asked_at {
             self.influence.after_probes += 1;
             let streak = &mut probed.streak;
-            streak.length += u32::from(!std::mem::replace(&mut streak.includes_latest, true));
+            let is_first = !std::mem::replace(&mut streak.includes_latest, true);
+            // A slow node may still be forwarding a value that came before the probe.
+            let has_news = !probed.offered.is_empty() || !probed.own.is_empty();
+            streak.length += u32::from(is_first && !has_news);
             probed.is_tried &= streak.length < STREAK_MAX;
         } else if !is_probed && probed.given_at + REACTION < at {
             self.influence.after_nothing += 1;
