@@ -24,6 +24,9 @@ impl Language {
         if program.ends_with("Cargo.toml") || program.join("Cargo.toml").is_file() {
             return Self::Rust;
         }
+        if program.ends_with("go.mod") || program.join("go.mod").is_file() {
+            return Self::Go;
+        }
         let first_line = Script::read(program).map(|it| it.words()).unwrap_or_default();
         // A binary may be called `node` too, so that name counts only in a `#!` line.
         if first_line.iter().any(|it| Path::new(it).ends_with("node")) {
@@ -101,6 +104,7 @@ mod tests {
             ("node python.mjs", Language::JavaScript),
             ("src/bin/rounds.rs", Language::Rust),
             ("solution/Cargo.toml", Language::Rust),
+            ("solution/go.mod", Language::Go),
             ("main.go", Language::Go),
             ("ruby main.rb", Language::Unknown),
             ("python/node", Language::Unknown),

@@ -3,7 +3,12 @@
 use super::screen::{last_screen, on_terminal};
 use super::{Changes, each, python, skip};
 
-const FAST_CLOCK: &str = "--real-time";
+/// Virtual time, where this system has it for Node.js.
+const FAST_CLOCK: &str = if cfg!(all(target_os = "linux", target_arch = "x86_64")) {
+    "--virtual"
+} else {
+    "--real-time"
+};
 /// Blocks the node's only thread for good, without using the CPU.
 const BLOCK: &str = "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);";
 /// The handlers of `gossip_round` and `broadcast` have these statements.
