@@ -70,6 +70,8 @@ tests:
       - {series: 'gossiper_agents{topic="t",state="dead"}', values: 1x90}
       - {series: 'gossiper_agents{topic="t",state="lagging"}', values: 1x90}
       - {series: 'gossiper_agents{topic="t",state="held"}', values: 1x90}
+      - {series: 'gossiper_agents{topic="t",state="gone"}', values: 0x60 2x30}
+      - {series: 'gossiper_storing{job="gossiperd-eu",instance="c"}', values: 1x71 0 1 0 1 0 1x9}
       - {series: 'gossiper_rollout_restarts{topic="t"}', values: 3x90}
       - {series: 'process_open_fds{job="gossiperd-eu"}', values: 8x90}
       - {series: 'process_max_fds{job="gossiperd-eu"}', values: 10x90}
@@ -84,7 +86,7 @@ tests:
     promql_expr_test:
       - expr: count(ALERTS{alertstate="firing"})
         eval_time: 80m
-        exp_samples: [{labels: '{}', value: 26}]
+        exp_samples: [{labels: '{}', value: 28}]
   - name: the jobs of other programs raise no alert
     interval: 1m
     input_series:
@@ -173,3 +175,43 @@ tests:
       - expr: count(ALERTS{alertname="GossiperMemoryHigh",alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{}', value: 1}]
+  - name: a stage is silent if a third of its machines, and at least two, have recently stopped their heartbeats
+    interval: 1m
+    input_series:
+      - {series: 'gossiper_agents{instance="a",stage="cut-off",state="gone"}', values: 0x9 2x40 0x250}
+      - {series: 'gossiper_agents{instance="a",stage="cut-off",state="applied"}', values: 3x9 1x291}
+      - {series: 'gossiper_agents{instance="b",stage="cut-off",state="gone"}', values: 0x9 2x40 0x250}
+      - {series: 'gossiper_agents{instance="b",stage="cut-off",state="applied"}', values: 3x9 1x291}
+      - {series: 'gossiper_agents{instance="a",stage="all-cut-off",state="gone"}', values: 0x99 2x40 0x160}
+      - {series: 'gossiper_agents{instance="a",stage="all-cut-off",state="applied"}', values: 2x99 0x201}
+      - {series: 'gossiper_agents{instance="a",stage="one-lost",state="gone"}', values: 0x9 1x40 0x250}
+      - {series: 'gossiper_agents{instance="a",stage="one-lost",state="applied"}', values: 2x9 1x291}
+      - {series: 'gossiper_agents{instance="b",stage="one-lost",state="gone"}', values: 0x9 1x40 0x250}
+      - {series: 'gossiper_agents{instance="b",stage="one-lost",state="applied"}', values: 2x9 1x291}
+      - {series: 'gossiper_agents{instance="a",stage="few-lost",state="gone"}', values: 0x9 3x40 0x250}
+      - {series: 'gossiper_agents{instance="a",stage="few-lost",state="applied"}', values: 20x9 17x291}
+      - {series: 'gossiper_agents{instance="a",stage="scaled-in",state="gone"}', values: 0x300}
+      - {series: 'gossiper_agents{instance="a",stage="scaled-in",state="applied"}', values: 20x9 2x291}
+      - {series: 'gossiper_agents{instance="a",stage="back-soon",state="gone"}', values: 0x9 3x2 0x288}
+      - {series: 'gossiper_agents{instance="a",stage="back-soon",state="applied"}', values: 3x9 0x2 3x288}
+      - {series: 'gossiper_agents{instance="a",stage="one-lost-after-another",state="gone"}', values: 1x249 2x50}
+      - {series: 'gossiper_agents{instance="a",stage="one-lost-after-another",state="applied"}', values: 2x300}
+    promql_expr_test:
+      - expr: count by (stage) (max_over_time(ALERTS{alertstate="firing"}[5h]))
+        eval_time: 5h
+        exp_samples: [{labels: '{stage="cut-off"}', value: 1}, {labels: '{stage="all-cut-off"}', value: 1}]
+  - name: a disk that keeps stalling raises one alert, and a single stall neither raises nor hides one
+    interval: 15s
+    input_series:
+      - {series: 'gossiper_storing{instance="stalling"}', values: 1x3 0 0 1x3 0 0 1x3 0 0 1x3 0 0 1x3 0 0 1x3 0 0 1x3 0 0 1x3 0 0}
+      - {series: 'gossiper_status{instance="stalling",status="isolated"}', values: 0x3 1 1 0x3 1 1 0x3 1 1 0x3 1 1 0x3 1 1 0x3 1 1 0x3 1 1 0x3 1 1}
+      - {series: 'gossiper_storing{instance="once"}', values: 1x19 0 0 1x25}
+      - {series: 'gossiper_status{instance="once",status="isolated"}', values: 0x19 1 1 0x25}
+      - {series: 'gossiper_storing{instance="partitioned"}', values: 1x19 0 0 1x25}
+      - {series: 'gossiper_status{instance="partitioned",status="isolated"}', values: 1x47}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="GossiperDiskStalling",instance="stalling"}', value: 1}
+          - {labels: '{alertname="GossiperIsolated",instance="partitioned"}', value: 1}

@@ -22,6 +22,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The node can't store messages.
+      - alert: GossiperDiskStalling
+        # Each stall can be too short for GossiperNotStoring. `resets` counts the drops from 1 to 0.
+        expr: resets(gossiper_storing[15m]) >= 3
+        for: 0m
+        labels: {severity: critical}
+        annotations:
+          summary: The node has stopped storing three times in 15 minutes. Check the latency of its disk.
       - alert: GossiperDiskLow
         expr: gossiper_disk_free_bytes / gossiper_disk_size_bytes < 0.15
         for: 10m
@@ -69,9 +76,10 @@ groups:
           summary: The member {{ $labels.member }} has been unreachable for five minutes. Run gossiperd members.
       - alert: GossiperIsolated
         # A single absence of up to two minutes, as during a restart, leaves the window before the alert fires.
+        # A node that can't store is isolated, too. If that explains the fifth, the alerts for disks speak.
         expr: >
           avg_over_time(gossiper_status{status="isolated"}[5m]) > 0.2
-          unless on (job, instance) min_over_time(gossiper_storing[5m]) == 0
+          unless on (job, instance) avg_over_time(gossiper_storing[5m]) < 0.8
         for: 7m
         labels: {severity: critical}
         annotations:
@@ -123,6 +131,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: An agent of {{ $labels.topic }} sends no heartbeats.
+      - alert: GossiperStageSilent
+        # At least two machines, and a third of the stage, have stopped their heartbeats without deregistering. The
+        # report of a machine that died during a soak stays for a year, so the second line subtracts old reports.
+        expr: >
+          min by (job, topic, stage) (gossiper_agents{state="gone"})
+          - (min by (job, topic, stage) (min_over_time(gossiper_agents{state="gone"}[3h]) and gossiper_agents offset 1h)
+          or 0 * min by (job, topic, stage) (gossiper_agents))
+          >= clamp_min(max by (job, topic, stage) (sum without (state) (gossiper_agents{state!="gone"})) / 2, 2)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ $value }} agents of {{ $labels.topic }} have fallen silent, and deploys skip them. If their machines
+            still run, they serve stale files, even after their reports expire and this alert ends.
       - alert: GossiperAgentLagging
         expr: min by (job, topic, stage) (gossiper_agents{state="lagging"}) > 0
         for: 10m
