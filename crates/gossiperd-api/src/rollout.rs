@@ -9,8 +9,10 @@
 //! | follow one change through the reports, for `--wait-applied` | `progress.rs` |
 //! | find the changes that a person has to repeat | `holds.rs` |
 //! | derive an agent's state | `state.rs` |
+//! | decide whether a departed machine's failure still counts | `census.rs` |
 //! | describe a rollout for the person on call | `overview.rs`, `rejected.rs` |
 
+mod census;
 pub mod change;
 mod holds;
 mod ledger;
@@ -21,6 +23,7 @@ pub mod report;
 pub mod stage;
 mod state;
 
+pub use self::census::Census;
 pub use self::holds::Holds;
 pub use self::ledger::{Claim, Fact, Ledger, Revision};
 pub use self::overview::{Difference, Hashes, Machine, Observed, Overview, Remedy, Stage};

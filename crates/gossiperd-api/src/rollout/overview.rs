@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Head, RejectedValue, Revision, State, command, rejected_values};
+use super::{Census, Head, RejectedValue, Revision, State, command, rejected_values};
 use crate::answer::Revisions;
 use crate::rollout::change::{Change, Changes};
 use crate::rollout::report::{Report, agent_of_heartbeat, topic_of_reports};
@@ -168,9 +168,19 @@ impl Observed {
         );
         let mut stages =
             BTreeMap::from_iter(self.proving_stages().into_iter().map(|it| (it, Stage::default())));
+        let (mut census, mut states) = (Census::default(), Vec::new());
         for (name, report) in &self.reports {
+            let state = State::of(report, running.get(&**name).copied(), &self.head, &self.changes);
+            census.add_agent(name, &report.rollout, &state.0);
+            states.push(state);
+        }
+        self.alive.departures.values().for_each(|it| census.add_departure(it, &self.head));
+        let vouches = |stage: &str| census.vouches(stage, &self.head, &self.kept);
+        for ((name, report), state) in self.reports.iter().zip(states) {
             let (it, heartbeat) = (&report.rollout, running.get(&**name).copied());
-            let (state, reason) = State::of(report, heartbeat, &self.head, &self.changes);
+            let is_excused = Census::may_excuse(it, &state.0, &self.head)
+                && vouches(it.stage.as_deref().unwrap_or_default());
+            let (state, reason) = if is_excused { (State::Gone, None) } else { state };
             let revision = report.runs(heartbeat).cloned();
             let stage = stages.entry(it.stage.as_deref().unwrap_or_default()).or_default();
             stage.after = stage.after.take().or(it.after.clone());
@@ -178,7 +188,9 @@ impl Observed {
             stage.machines.push(Machine { name: name.clone(), state, revision, reason });
         }
         for it in self.alive.departures.values() {
-            if self.head.is_barred_by(&it.rejection, &self.changes) {
+            if self.head.is_barred_by(&it.rejection, &self.changes)
+                && !(it.had_proven && vouches(&it.stage))
+            {
                 let (name, reason) = (it.agent.clone(), Some(it.rejection.error.clone()));
                 let machine = Machine { name, state: State::Left, revision: None, reason };
                 stages.entry(&it.stage).or_default().machines.push(machine);

@@ -1,6 +1,8 @@
 //! Follows the changes of one command through the agents' reports. It has no I/O, so the agents' simulation can
 //! hold its answers against the files that the machines really run.
 
+mod deaths;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
@@ -49,6 +51,9 @@ pub enum Fate {
     Gone,
     /// The agent has joined after the changes, and another agent of its stage has applied them.
     Newcomer,
+    /// The agent has died before the command, with changes that it hadn't proven. That is the only such death in a
+    /// last stage with `--after`, and most of that stage has proven a newer revision.
+    Outlived,
 
     Failed(String, Cause),
     Replaced(String),
@@ -70,7 +75,7 @@ pub enum Fate {
 impl Fate {
     /// Whether the command's success depends on the agent.
     pub fn counts(&self) -> bool {
-        !matches!(self, Self::Gone | Self::Newcomer)
+        !matches!(self, Self::Gone | Self::Newcomer | Self::Outlived)
     }
 
     /// Whether the command still waits for the agent.
@@ -99,6 +104,10 @@ struct Agent {
     has_files: bool,
     /// Some of the changes are among its unproven files.
     is_unproven: bool,
+    /// See [`deaths::newest_version`].
+    version: Option<u64>,
+    /// The agent's report has appeared or changed since the command began.
+    has_reported: bool,
     sends_heartbeats: bool,
     is_dead: bool,
     /// See [`Progress::blame`].
@@ -114,15 +123,24 @@ pub struct Progress {
     is_return: bool,
     /// The agents that had a report before the changes were written.
     veterans: BTreeSet<String>,
+    /// See [`Self::excuse`].
+    gone: BTreeSet<String>,
     agents: BTreeMap<String, Agent>,
 }
 
 impl Progress {
     pub fn new(changes: Vec<Written>, reports: Vec<(String, Report)>, is_override: bool) -> Self {
         let veterans = reports.iter().map(|it| it.0.clone()).collect();
-        let mut progress =
-            Self { changes, is_override, is_return: false, veterans, agents: BTreeMap::new() };
+        let mut progress = Self {
+            changes,
+            is_override,
+            is_return: false,
+            veterans,
+            gone: BTreeSet::new(),
+            agents: BTreeMap::new(),
+        };
         reports.into_iter().for_each(|(agent, report)| progress.hear(agent, report));
+        progress.agents.values_mut().for_each(|it| it.has_reported = false);
         progress
     }
 
@@ -134,7 +152,10 @@ impl Progress {
         }
         let changes = &self.changes;
         self.is_return |= has_returned(&report, changes);
-        let outcome = match self.agents.remove(&name).and_then(|it| it.outcome) {
+        let last = self.agents.remove(&name);
+        let has_reported =
+            last.as_ref().is_none_or(|it| it.has_reported || it.rollout != report.rollout);
+        let outcome = match last.and_then(|it| it.outcome) {
             // A later change takes nothing away from an agent that has applied these changes.
             Some(Fate::Applied) => {
                 failure(&report, changes).or(unhealthy(&report)).or(Some(Fate::Applied))
@@ -148,6 +169,8 @@ impl Progress {
             failure: report.failure().map(Into::into),
             has_files: has_files(&report, changes),
             is_unproven: changes.iter().any(|it| report.rollout.unproven.has(&it.key, &it.stamp)),
+            version: deaths::newest_version(&report),
+            has_reported,
             sends_heartbeats: report.heartbeats,
             is_dead: false,
             hold: None,
@@ -195,17 +218,20 @@ impl Progress {
             && self.fates().iter().all(|it| it.2 == Fate::Applied || !it.2.counts())
     }
 
-    fn has_died(&self, agent: &Agent) -> bool {
-        agent.is_dead && agent.is_unproven && !self.is_override && !self.is_return
+    fn is_newcomer(&self, name: &str, agent: &Agent) -> bool {
+        agent.rollout.newcomer && !self.veterans.contains(name)
     }
 
     fn fate(&self, name: &str, agent: &Agent, stages: &Stages<'_>) -> Fate {
         let Agent { rollout, outcome, .. } = agent;
         let is_lost = agent.is_dead && rollout.deregisters;
         let obstacle = stages.before(agent).find_map(|it| stages.failed.get(it));
-        let is_newcomer = rollout.newcomer && !self.veterans.contains(name);
+        let is_newcomer = self.is_newcomer(name, agent);
         match (outcome, obstacle, &rollout.held) {
-            (Some(failed @ Fate::Failed(..)), ..) => failed.clone(),
+            _ if self.is_outlived(agent) => Fate::Outlived,
+            (Some(failed @ Fate::Failed(..)), ..) if !self.is_excused(name, agent) => {
+                failed.clone()
+            }
             _ if self.has_died(agent) => Fate::Died,
             _ if is_lost && stages.attended.contains(&agent.stage()) => {
                 agent.hold.clone().map_or(Fate::Gone, Fate::Holding)
@@ -234,7 +260,7 @@ impl Progress {
                 version.is_some() && agent.rollout.barred >= version && !self.is_override;
             let follows_rejection = stages.before(agent).any(|it| stages.rejecting.contains(it));
             match self.fate(name, agent, &stages) {
-                Fate::Applied | Fate::Gone => {}
+                Fate::Applied | Fate::Gone | Fate::Outlived => {}
                 Fate::Failed(_, Cause::Rejected) => _ = outlook.get_or_insert(Outlook::Stopped),
                 _ if is_barred || follows_rejection && agent.is_dead => {
                     _ = outlook.get_or_insert(Outlook::Stopped)
@@ -284,6 +310,7 @@ impl<'a> Stages<'a> {
             }
             let Some(stage) = agent.stage().filter(|_| !progress.is_override) else { continue };
             let reason = match (&agent.outcome, &agent.failure) {
+                _ if progress.is_excused(name, agent) => continue,
                 (Some(Fate::Failed(..) | Fate::Replaced(_)), Some(_)) => {
                     format!("has failed at {name}")
                 }

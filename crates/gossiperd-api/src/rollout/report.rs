@@ -262,6 +262,16 @@ pub struct Rollout {
     pub unproven: Unproven,
 }
 
+impl Rollout {
+    /// The revision in the folder, if the agent has `--deregister`, and fails with that revision only since its soak.
+    pub fn failure_after_proof(&self) -> Option<&SetId> {
+        let good = self.good.as_ref().filter(|_| self.good == self.revision)?;
+        let mut failures = self.rejections.iter().filter(|it| it.revision == *good).peekable();
+        let keeps_files = failures.peek().is_some() && failures.all(|it| it.files.is_empty());
+        (keeps_files && self.deregisters && self.unproven.is_empty()).then_some(good)
+    }
+}
+
 /// The fate of one change at one agent.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Verdict<'a> {

@@ -147,6 +147,10 @@ pub enum Rule {
     NameKeepsHold,
     OnlyAnnouncedCounts,
     WorkingRevisionStays,
+    StageVouchesForDeparted,
+    VouchingNeedsMajority,
+    HoldStaysVisible,
+    LastStageOutlivesDeath,
 }
 
 thread_local! {

@@ -9,8 +9,8 @@ use std::time::Instant;
 use gossiper_net::{Currency, Gossiper, MessageId, literal};
 use gossiperd_api::rollout::change::Changes;
 use gossiperd_api::rollout::report::{Report, agent_of_heartbeat, topic_of_heartbeats};
-use gossiperd_api::rollout::stage::Heartbeat;
-use gossiperd_api::rollout::{Head, State};
+use gossiperd_api::rollout::stage::Roster;
+use gossiperd_api::rollout::{Census, Head, State};
 
 use super::Metrics;
 use crate::memory::lock;
@@ -89,24 +89,42 @@ fn topics_of_reports(gossiper: &Gossiper) -> Vec<Arc<str>> {
 /// The keys of `stages` are the labels of their series.
 fn count(gossiper: &Gossiper, reports: &str, stages: &mut BTreeMap<String, Stage>) {
     let Some(topic) = reports.strip_suffix(".applied") else { return };
-    let heartbeats = gossiper.topic(topic_of_heartbeats(topic)).entries("").flatten();
-    let alive = BTreeMap::from_iter(heartbeats.filter_map(|it| {
-        let heartbeat: Heartbeat = serde_json::from_slice(&it.payload).unwrap_or_default();
-        Some((agent_of_heartbeat(&it.key?)?.to_owned(), heartbeat))
-    }));
+    let mut roster = Roster::default();
+    for entry in gossiper.topic(topic_of_heartbeats(topic)).entries("").flatten() {
+        roster.hear(&entry.key.unwrap_or_default(), &entry.payload);
+    }
+    let alive =
+        roster.heartbeats.iter().filter_map(|(key, it)| Some((agent_of_heartbeat(key)?, it)));
+    let alive = BTreeMap::from_iter(alive);
+    let (mut census, mut agents) = (Census::default(), Vec::new());
     let (files, mut changes) = (gossiper.topic(topic), Changes::new());
     let brief = Head::default().with(newest_change(&files));
     let whole = LazyCell::new(|| read_head(gossiper, topic).with(brief.newest.clone()));
     for message in gossiper.topic(reports).entries("").flatten() {
         // The topic may have this name by chance.
         let Ok(report) = serde_json::from_slice::<Report>(&message.payload) else { continue };
-        let heartbeat = message.key.and_then(|name| alive.get(&*name));
+        let name = message.key.unwrap_or_default();
+        let heartbeat = alive.get(&*name).copied();
         let needs_values = report.runs(heartbeat).is_some() || brief.newest.is_none();
         let head = if needs_values { &*whole } else { &brief };
         // A key that can't be read counts as removed.
         _ = look_up(&files, report.suspects().filter(|_| heartbeat.is_none()), &mut changes);
         let (state, _) = State::of(&report, heartbeat, head, &changes);
-        let stage = report.rollout.stage.unwrap_or_default();
+        census.add_agent(&name, &report.rollout, &state);
+        let may_excuse = Census::may_excuse(&report.rollout, &state, head);
+        agents.push((
+            report.rollout.stage.unwrap_or_default(),
+            state,
+            may_excuse,
+            report.rollout.restarts,
+        ));
+    }
+    roster.departures.values().for_each(|it| census.add_departure(it, &whole));
+    let kept =
+        LazyCell::new(|| Archive::of(gossiper, topic).ledger().unwrap_or_default().revisions());
+    for (stage, state, may_excuse, restarts) in agents {
+        let state =
+            if may_excuse && census.vouches(&stage, &whole, &kept) { State::Gone } else { state };
         let labels = format!("topic=\"{}\",stage=\"{}\"", escape(topic), escape(&stage));
         let stage = stages.entry(labels).or_default();
         stage
@@ -114,7 +132,7 @@ fn count(gossiper: &Gossiper, reports: &str, stages: &mut BTreeMap<String, Stage
             .iter_mut()
             .zip(STATES)
             .for_each(|(count, it)| *count += u64::from(it == state));
-        stage.restarts = stage.restarts.max(report.rollout.restarts);
+        stage.restarts = stage.restarts.max(restarts);
     }
 }
 

@@ -10,7 +10,7 @@ pub(super) use gossiperd_api::rollout::progress::Written;
 use gossiperd_api::rollout::progress::{Fate, Outlook, Progress};
 use gossiperd_api::rollout::report::{CHANGES_MAX, Report, Rollout, Verdict, topic_of_reports};
 use gossiperd_api::rollout::stage::Order;
-use gossiperd_api::rollout::{Machine, State};
+use gossiperd_api::rollout::{Machine, Overview, State};
 use gossiperd_client::pages::key_history;
 use gossiperd_client::remote::{Remote, refusal};
 use gossiperd_client::revisions::fetch_overview;
@@ -191,14 +191,8 @@ impl Waiter {
         let alive = match agents::running(&self.node, &self.topic).await {
             Some(running) => BTreeSet::from_iter(running.into_keys()),
             // The overview names dead agents even to a token that can't read the heartbeats.
-            None if progress.needs_attendance() && !self.lacks_overview => {
-                let overview = fetch_overview(&self.node, &self.topic).await;
-                self.lacks_overview = overview
-                    .as_ref()
-                    .err()
-                    .and_then(refusal)
-                    .is_some_and(|it| it.is_client_error());
-                let Ok(overview) = overview else { return };
+            None if progress.needs_attendance() => {
+                let Some(overview) = self.overview().await else { return };
                 let machines = overview.stages.into_iter().flat_map(|it| it.machines);
                 machines.filter(Machine::is_live).map(|it| it.name).collect()
             }
@@ -207,16 +201,30 @@ impl Waiter {
         // A node that hasn't caught up would take living agents for dead.
         if self.node.status().is_none_or(|it| it.is_caught_up()) {
             progress.take_attendance(|name| alive.contains(name));
+            if progress.needs_overview()
+                && let Some(overview) = self.overview().await
+            {
+                progress.excuse(&overview);
+            }
         }
     }
 
+    async fn overview(&mut self) -> Option<Overview> {
+        if self.lacks_overview {
+            return None;
+        }
+        let overview = fetch_overview(&self.node, &self.topic).await;
+        self.lacks_overview =
+            overview.as_ref().err().and_then(refusal).is_some_and(|it| it.is_client_error());
+        overview.ok()
+    }
+
     /// An agent that has died during an earlier rollout can hold this change, too, and then isn't `gone`.
-    async fn blame_deaths(&self, progress: &mut Progress) {
+    async fn blame_deaths(&mut self, progress: &mut Progress) {
         let has = |is_meant: fn(&Fate) -> bool| progress.fates().iter().any(|it| is_meant(&it.2));
-        if !self.lacks_overview
-            && has(|it| *it == Fate::Gone)
+        if has(|it| *it == Fate::Gone)
             && has(|it| matches!(it, Fate::Held(_)))
-            && let Ok(overview) = fetch_overview(&self.node, &self.topic).await
+            && let Some(overview) = self.overview().await
         {
             for it in overview.stages.into_iter().flat_map(|it| it.machines) {
                 if let (State::Dead, Some(reason)) = (it.state, it.reason) {

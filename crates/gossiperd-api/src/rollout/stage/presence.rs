@@ -55,6 +55,11 @@ impl Unproven {
         self.0.keys()
     }
 
+    /// The version of the newest change.
+    pub fn version(&self) -> Option<u64> {
+        self.0.values().filter_map(|it| it.stamp.version).max()
+    }
+
     /// Drops the changes that a predicate accepts by key and hash, and returns whether there were any.
     pub fn forget(&mut self, is_meant: impl Fn(&str, Option<&str>) -> bool) -> bool {
         self.0.extract_if(.., |key, it| is_meant(key, it.hash.as_deref())).count() > 0

@@ -2,11 +2,12 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
 use super::{Rule, SetId};
-use crate::rollout::change::{Change, Changes};
+use crate::rollout::change::{Change, Changes, hash};
 use crate::rollout::report::{Rollout, Stamp, json_len};
 
 /// Others learn of the newest files that fit into this many bytes, which are about 60.
@@ -88,24 +89,32 @@ pub struct Departure {
     pub agent: String,
     pub stage: String,
     pub rejection: Rejection,
+    /// The machine had proven the revision before it failed. Releases up to 0.8.0 don't say.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub had_proven: bool,
 }
 
 impl Departure {
     /// The failures in the report of an agent with a stage.
     pub fn all_of(agent: &str, report: &Rollout) -> Vec<Self> {
         let Some(stage) = &report.stage else { return Vec::new() };
-        let departure = |rejection| Self { agent: agent.into(), stage: stage.clone(), rejection };
+        let departure = |rejection: Rejection| Self {
+            agent: agent.into(),
+            stage: stage.clone(),
+            had_proven: report.failure_after_proof() == Some(&rejection.revision),
+            rejection,
+        };
         report.rejections.iter().cloned().map(departure).collect()
     }
 
     /// With only one slash, no release takes it for the key of a heartbeat.
+    ///
+    /// Machines that hadn't proven the revision share a key, because one such failure is enough. The others have a
+    /// key each, so that they can be counted, and so that none of them replaces that failure.
     pub fn key(&self) -> String {
-        format!(
-            "{}{}.{}",
-            Self::prefix(&self.stage),
-            self.rejection.revision,
-            self.rejection.version
-        )
+        let Rejection { revision, version, .. } = &self.rejection;
+        let key = format!("{}{revision}.{version}", Self::prefix(&self.stage));
+        if self.had_proven { format!("{key}.{}", &hash(self.agent.as_bytes())[..16]) } else { key }
     }
 
     pub fn prefix(stage: &str) -> String {

@@ -68,6 +68,7 @@ impl Lines {
         match fate {
             Fate::Applied => format!("applied after {} ms", self.opened.elapsed().as_millis()),
             Fate::Gone => "gone: it is dead, and no longer counts".into(),
+            Fate::Outlived => "dead: it hadn't proven an earlier change, but doesn't count, because most of its stage has proven this one".into(),
             Fate::Newcomer => "new: it has joined after the change, and isn't awaited".into(),
             Fate::Failed(error, _) => format!("failed: {error}"),
             Fate::Replaced(reason) => format!("replaced: {reason}"),
