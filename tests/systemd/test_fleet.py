@@ -4,6 +4,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from conftest import Site
 from machine import PATIENCE, wait_until
 
 EXAMPLE = "/usr/share/doc/gossiper/deploy/fleet"
@@ -83,6 +84,22 @@ def test_machines_boot_and_die_during_deploys_and_a_rollback_reaches_the_new_one
     canary.lose_power()
     operate(fleet, f"rollback nginx --yes --wait-applied={PATIENCE}s")
     assert [new.served(), newest.served()] == ["second"] * 2
+
+
+def test_a_new_machine_starts_nginx_while_its_node_is_isolated(fleet: Site) -> None:
+    serving(fleet, "good", "canary", "canary")
+    serving(fleet, "good", "old", "fleet", "canary")
+    deploy(fleet, "first")
+    fleet.node.run(
+        "systemd-run --unit second gossiperd serve --name second --data /second"
+        " --secret-file /etc/gossiper/cluster.key --join 127.0.0.1:7000"
+        " --listen 127.0.0.1:7001 --http 127.0.0.1:8081"
+    )
+    wait_until("a second node has joined", lambda: "connected" in operate(fleet, "members"))
+    fleet.node.run("systemctl stop second")
+    wait_until("it is missed", lambda: "isolated" in fleet.operate("gossiperd keys nginx").stderr)
+    new = serving(fleet, "first", "new", "fleet", "canary")
+    assert "first files may be stale" in new.run("journalctl --unit gossiperd-sync@certificates")
 
 
 def test_the_probe_follows_a_redirect_to_a_broken_page(fleet):

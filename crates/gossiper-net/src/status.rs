@@ -32,6 +32,9 @@ pub struct Status {
     pub members: usize,
     /// Whether reads of keys answer at once. See [`Gossiper::wait_for_values`].
     pub has_values: bool,
+    /// Whether the node has had its cluster's values, in this run or an earlier one. If such a node is isolated, its
+    /// values may be stale. Any other isolated node may lack them altogether.
+    pub has_been_current: bool,
 }
 
 /// The node's last word.
@@ -54,10 +57,11 @@ impl Report {
                 members_up,
                 members,
                 has_values: !is_new,
+                has_been_current: false,
             };
         }
         let state = if self.is_closed { Currency::Isolated } else { currency };
-        Status { state, members_up, members, has_values }
+        Status { state, members_up, members, has_values, has_been_current: is_proven }
     }
 }
 

@@ -88,6 +88,7 @@ impl Inbox {
                 _ => {}
             }
             source.is_caught_up = is_live && view.is_caught_up();
+            source.has_stale_values = is_live && view.has_stale_values();
             if is_live {
                 // Without a version, only a current node can vouch that a change is the newest.
                 let is_ready = |change: &Option<Change>| {

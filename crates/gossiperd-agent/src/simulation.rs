@@ -9,6 +9,7 @@
 //! | the holds that failures and deaths must leave | `holds.rs` |
 //! | deadly changes, replacements, failed returns, and pipelines | `mishaps.rs` |
 //! | the bound within which a change arrives, and the answers of `--wait-applied` | `arrival.rs` |
+//! | the verdicts after a calm fleet has lost machines or nodes | `losses.rs` |
 //!
 //! `SEEDS=0..10000 cargo test -p gossiperd-agent seeds_keep` runs more seeds. A single seed prints its trace.
 
@@ -18,6 +19,7 @@ mod cluster;
 pub(super) mod disk;
 mod facts;
 mod holds;
+mod losses;
 mod machine;
 mod mishaps;
 
@@ -59,6 +61,17 @@ struct World {
 }
 
 impl World {
+    fn new(seed: u64, is_traced: bool) -> Self {
+        Self {
+            random: Random(hash(seed, 1)),
+            cluster: Cluster::new(is_traced),
+            machines: Vec::new(),
+            deaths: Vec::new(),
+            count: 0,
+            has_mishaps: false,
+        }
+    }
+
     fn pick(&mut self, count: usize) -> usize {
         self.random.below(count as u32) as usize
     }
@@ -252,14 +265,7 @@ fn simulate(seed: u64, is_traced: bool) -> Judged {
     // Accidents and mishaps would give these seeds other events than those with which they have found their faults.
     let has_accidents = seed % 2 == 1 && !SEEDS_BEFORE_ACCIDENTS.contains(&seed);
     let is_kept = SEEDS_BEFORE_ACCIDENTS.contains(&seed) || SEEDS_BEFORE_MISHAPS.contains(&seed);
-    let mut world = World {
-        random: Random(hash(seed, 1)),
-        cluster: Cluster::new(is_traced),
-        machines: Vec::new(),
-        deaths: Vec::new(),
-        count: 0,
-        has_mishaps: seed % 4 >= 2 && !is_kept,
-    };
+    let mut world = World { has_mishaps: seed % 4 >= 2 && !is_kept, ..World::new(seed, is_traced) };
     for stage in [0, 1, 2, world.pick(2)] {
         world.add_machine(stage);
     }
@@ -281,8 +287,21 @@ fn simulate(seed: u64, is_traced: bool) -> Judged {
     world.deploy_during_churn()
 }
 
+fn simulate_losses(seed: u64, is_traced: bool) -> Judged {
+    World::new(seed, is_traced).suffer_losses()
+}
+
 #[test]
 fn seeds_keep_the_rules() {
+    run_seeds(simulate);
+}
+
+#[test]
+fn seeds_keep_the_verdicts_true_after_losses() {
+    run_seeds(simulate_losses);
+}
+
+fn run_seeds(simulate: fn(u64, bool) -> Judged) {
     let seeds = env::var("SEEDS").unwrap_or("100..120".into());
     let number =
         |text: &str| text.parse::<u64>().expect("SEEDS is a number, or a range such as 0..100");
@@ -342,7 +361,12 @@ fn the_simulation_notices_each_rule_that_is_taken_out() {
         (Rule::NameKeepsHold, "hold", 14),
         (Rule::OnlyAnnouncedCounts, "waiting: it fails Good", 25),
         (Rule::WorkingRevisionStays, "return", 3),
+        (Rule::StageVouchesForDeparted, "losses", 12),
+        (Rule::VouchingNeedsMajority, "losses", 2),
+        (Rule::HoldStaysVisible, "losses", 19),
+        (Rule::LastStageOutlivesDeath, "losses", 17),
     ] {
+        let simulate = if rule == "losses" { simulate_losses } else { simulate };
         TAKEN_OUT.set(Some(part));
         let found = (first_seed..first_seed + 500).find_map(|seed| {
             Some((seed, simulate(seed, false).err().filter(|it| it.starts_with(rule))?))

@@ -5,7 +5,7 @@
 //! agent with `--after` also has a [`Gate`], which judges what the `Roster` says about all earlier stages. A
 //! revision that has failed leaves a `Rejection`.
 //!
-//! `docs/daemon/agents.md` numbers the rules, and `simulation.rs` tries to break them.
+//! `docs/daemon/rollout-rules.md` numbers the rules, and `simulation.rs` tries to break them.
 //!
 //! There is no coordinator: each agent reads the reports of all agents, and the heartbeats of all earlier stages.
 //! No agent compares its clock with another one. Heartbeats are keys with a TTL, so the word of a dead

@@ -116,6 +116,9 @@ pub struct Status {
     /// How many members the node knows to have left. Version 0.6.0 doesn't say.
     #[serde(default, skip_serializing_if = "is_default")]
     pub former_members: u64,
+    /// The node is isolated, but has once had its cluster's values. Releases up to 0.8.0 don't say.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_been_current: bool,
     pub members: u64,
     /// This count includes the node itself.
     pub members_up: u64,

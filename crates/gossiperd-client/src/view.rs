@@ -62,7 +62,7 @@ pub enum Update {
     Currency {
         is_current: bool,
     },
-    /// [`View::cluster`] or [`View::is_foreign`] may have changed.
+    /// [`View::cluster`], [`View::is_foreign`], or [`View::has_stale_values`] may have changed.
     Cluster,
     /// [`View::lost_keys`] has changed.
     Lost,
@@ -169,6 +169,11 @@ impl View {
     /// value.
     pub fn is_caught_up(&self) -> bool {
         self.state.is_caught_up()
+    }
+
+    /// Whether the view has all values of an isolated node that has once been current.
+    pub fn has_stale_values(&self) -> bool {
+        self.state.has_stale_values()
     }
 
     /// Whether the view is caught up, and no key is damaged or lost.

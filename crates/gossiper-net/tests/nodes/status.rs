@@ -57,6 +57,7 @@ async fn on_a_single_thread_only_asynchronous_reads_wait() {
     let (holder, newcomer) = holder_and_newcomer().await;
     let flags = newcomer.gossiper.topic("flags");
     assert_eq!(flags.get("kill").unwrap(), None);
+    assert!(!newcomer.gossiper.status().has_been_current);
     let (mut latest, mut statuses) = (flags.latest(), newcomer.gossiper.statuses());
     assert!(timeout(Duration::from_millis(100), latest.next()).await.is_err());
 
@@ -68,6 +69,7 @@ async fn on_a_single_thread_only_asynchronous_reads_wait() {
 
     holder.stop().await;
     while statuses.next().await.unwrap().state != Currency::Isolated {}
+    assert!(newcomer.gossiper.status().has_been_current);
     assert_eq!(flags.get("kill").unwrap().unwrap(), "on");
 }
 

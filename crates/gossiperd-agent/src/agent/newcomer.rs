@@ -45,7 +45,10 @@ impl Rounds {
             self.batches.retry_all();
         }
         let fates = self.search().await?;
-        let Self { searches, service, .. } = self;
+        let Self { searches, service, topic, .. } = self;
+        if !service.folder.meta().is_unfilled && !topic.source.is_caught_up {
+            service.port.note("warning: the first files may be stale, because they are from a node that isn't current. `gossiperd members` shows the cause");
+        }
         let has_failed =
             searches.good.is_some() || searches.histories.is_some() || !fates.errors.is_empty();
         if !service.folder.awaits_first_files() || service.settings.once || fates.retry_at.is_some()
@@ -87,8 +90,22 @@ impl Rounds {
                     fates.wants_retry = true;
                 }
             }
+        } else if self.has_all_stale_values(&fates) {
+            self.service.folder.save(|meta| meta.is_unfilled = false)?;
         }
         Ok(fates)
+    }
+
+    /// Whether the newest values of an isolated node are all in the folder, and have passed the check. The agent
+    /// corrects stale files once a node is current, which `--once` can't do.
+    fn has_all_stale_values(&self, fates: &Fates) -> bool {
+        let Service { folder, settings, .. } = &self.service;
+        self.topic.source.has_stale_values
+            && !settings.once
+            && fates.errors.is_empty()
+            && fates.pending.is_empty()
+            && folder.file_count() > 0
+            && folder.meta().strays.is_empty()
     }
 
     /// Begins with the stage's last good revision. From there, the machine goes on like the others: it waits at the

@@ -28,6 +28,8 @@ pub(crate) struct Source {
     /// A node has sent all its values since then.
     pub(crate) has_values: bool,
     pub(crate) is_caught_up: bool,
+    /// The node is isolated, but has once been current, and has sent all its values.
+    pub(crate) has_stale_values: bool,
     /// The cluster that the folder belongs to. Only `--take-over` makes that another one.
     pub(crate) cluster: ClusterIds,
     /// The node belongs to another cluster, so the folder must not change.

@@ -223,14 +223,7 @@ impl World {
         let (Some(mut progress), shared) = (deploy.progress.take(), &self.cluster.shared) else {
             return Ok(());
         };
-        for (name, report) in &self.cluster.reports {
-            if shared.roster.reports.contains_key(name) {
-                progress.hear(name.clone(), report.clone())
-            } else {
-                progress.remove(name)
-            }
-        }
-        progress.take_attendance(|name| shared.is_alive(name));
+        self.cluster.inform(&mut progress);
         let fates = progress.fates();
         if fates.iter().any(|it| it.2.is_open()) || progress.outlook() == Outlook::Unconfirmed {
             deploy.progress = Some(progress);

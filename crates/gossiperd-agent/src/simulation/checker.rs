@@ -1,6 +1,6 @@
 //! Judges one machine by its files, and by what its hooks have really found. It believes nothing that an agent says.
 //!
-//! The numbers are those of the rules in `docs/daemon/agents.md`. An agent learns of an undo from other agents, at
+//! The numbers are those of the rules in `docs/daemon/rollout-rules.md`. An agent learns of an undo from other agents, at
 //! a moment that no rule fixes. So what a machine *must* do is judged by the soaks that no undo can have erased, and
 //! what it *may* do by all soaks.
 

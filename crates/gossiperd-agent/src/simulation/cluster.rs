@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use gossiperd_api::rollout::change::{Change, Changes, Value, hash, override_value};
-use gossiperd_api::rollout::progress::Written;
+use gossiperd_api::rollout::progress::{Progress, Written};
 use gossiperd_api::rollout::report::{Report, Stamp};
 use gossiperd_api::rollout::stage::{Roster, SetId};
 use gossiperd_api::rollout::{self, Claim, Head, Ledger, Observed, Overview, Revision};
@@ -136,6 +136,21 @@ impl Cluster {
 
     pub(super) fn present_reports(&self) -> Vec<(String, Report)> {
         self.shared.roster.reports.keys().map(|it| (it.clone(), self.reports[it].clone())).collect()
+    }
+
+    /// Tells a waiting command what `--wait-applied` would read from a node.
+    pub(super) fn inform(&self, progress: &mut Progress) {
+        for (name, report) in &self.reports {
+            if self.shared.roster.reports.contains_key(name) {
+                progress.hear(name.clone(), report.clone())
+            } else {
+                progress.remove(name)
+            }
+        }
+        progress.take_attendance(|name| self.shared.is_alive(name));
+        if progress.needs_overview() {
+            progress.excuse(&self.overview());
+        }
     }
 
     pub(super) fn overview(&self) -> Overview {

@@ -63,8 +63,12 @@ pub(super) struct Machine {
     pub(super) no_dns_until: u64,
     /// Until then, its node hasn't caught up, and lacks the report under its name.
     pub(super) lags_until: u64,
+    /// Its node says that it is isolated, and that it has once been current.
+    pub(super) is_node_isolated: bool,
     /// A file that is `deadly` kills this machine once the service has run it this long, or with 0, during the reload.
     pub(super) dies_after: Option<u64>,
+    /// The machine dies when it reloads this revision, although the values are fine.
+    pub(super) dies_with: Option<Files>,
     /// When the machine has last booted, or will boot.
     pub(super) down_until: u64,
     random: Random,
@@ -102,8 +106,10 @@ impl Machine {
             tampering: None,
             no_dns_until: 0,
             dies_after: None,
+            dies_with: None,
             folder: 0,
             lags_until: 0,
+            is_node_isolated: false,
             checker,
         }
     }
@@ -138,6 +144,7 @@ impl Machine {
     fn is_killed_by(&self, hook: Hook, now: u64) -> bool {
         match (self.dies_after, hook, &self.service) {
             (Some(0), Hook::Reload, _) => has(&self.files(), "deadly"),
+            (_, Hook::Reload, _) => self.dies_with.as_ref().is_some_and(|it| *it == self.files()),
             (Some(delay), Hook::Health, Service::Running(files, since)) => {
                 has(files, "deadly") && now >= since + delay
             }
@@ -399,7 +406,13 @@ impl Machine {
         let news = shared.changes.iter().filter(|(_, it)| it.stamp.version > known);
         self.checker.on_news(shared, &cluster.facts);
         let release = shared.release.as_ref().map(|it| it.0.clone().into());
-        let source = Source { has_values: true, is_caught_up: true, release, ..Source::default() };
+        let source = Source {
+            has_values: true,
+            is_caught_up: !self.is_node_isolated,
+            has_stale_values: self.is_node_isolated,
+            release,
+            ..Source::default()
+        };
         Reply::Step(news.map(|(key, it)| (key.clone(), Some(it.clone()))).collect(), source)
     }
 

@@ -41,7 +41,7 @@ fn claim(words: &[&str]) -> Claim {
     };
     let cluster = cluster.into_iter().flatten().map(String::from).collect();
     let former_members = option(words, "former").map_or(0, number);
-    Claim { state, members: number(members), former_members, cluster }
+    Claim { state, members: number(members), former_members, cluster, ..Claim::default() }
 }
 
 impl Consumer {

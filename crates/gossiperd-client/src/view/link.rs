@@ -218,6 +218,7 @@ impl<'a> Link<'a> {
                         state: Some(event.status),
                         members: event.members,
                         former_members: event.former_members,
+                        has_been_current: event.has_been_current,
                         cluster: event.cluster.into_iter().collect(),
                     };
                     self.send(Input::Status(claim)).await?;

@@ -91,6 +91,10 @@ impl State {
         self.pass.has_all && self.trust.is_trusted
     }
 
+    pub(super) fn has_stale_values(&self) -> bool {
+        self.pass.has_all && self.pass.damaged.is_empty() && self.trust.claim.has_been_current
+    }
+
     pub(super) fn is_current(&self) -> bool {
         self.is_caught_up() && self.pass.damaged.is_empty() && self.lost.names().is_empty()
     }
@@ -176,7 +180,9 @@ impl State {
             }
             Input::Status(claim) => {
                 let old = mem::replace(&mut self.trust.claim, claim);
-                if (old.state, &old.cluster) != (self.trust.claim.state, self.cluster()) {
+                if (old.state, &old.cluster) != (self.trust.claim.state, self.cluster())
+                    || old.has_been_current != self.trust.claim.has_been_current
+                {
                     self.updates.push_back(Update::Cluster);
                 }
                 if !self.pass.witnesses.is_empty() && self.cluster().is_empty() {

@@ -21,6 +21,7 @@ pub(super) struct Claim {
     pub(super) state: Option<NodeState>,
     pub(super) members: u64,
     pub(super) former_members: u64,
+    pub(super) has_been_current: bool,
     pub(super) cluster: ClusterIds,
 }
 
@@ -31,6 +32,7 @@ impl Default for Claim {
             state: Some(NodeState::Isolated),
             members: 0,
             former_members: 0,
+            has_been_current: false,
             cluster: ClusterIds::default(),
         }
     }

@@ -30,16 +30,23 @@ pub(crate) struct Report {
     state: Currency,
     members_up: usize,
     members: usize,
+    /// Only an isolated node says so.
+    has_been_current: bool,
 }
 
 impl Report {
     /// For a node that hasn't loaded its data yet.
     pub(crate) const STARTING: Self =
-        Self { state: Currency::CatchingUp, members_up: 1, members: 1 };
+        Self { state: Currency::CatchingUp, members_up: 1, members: 1, has_been_current: false };
 
     pub(super) fn of(gossiper: &Gossiper) -> Self {
-        let Status { state, members_up, members, .. } = gossiper.status();
-        Self { state, members_up, members }
+        let Status { state, members_up, members, has_been_current, .. } = gossiper.status();
+        Self {
+            state,
+            members_up,
+            members,
+            has_been_current: has_been_current && state == Currency::Isolated,
+        }
     }
 
     pub(super) fn state(self) -> NodeState {
@@ -118,7 +125,7 @@ pub(super) struct Notice {
 }
 
 /// A [`Notice`] that can be sorted.
-pub(super) type NoticeKey = (&'static str, usize, usize, ClusterIds);
+pub(super) type NoticeKey = (&'static str, usize, usize, bool, ClusterIds);
 
 /// Writes the `status` events of a stream.
 ///
@@ -156,8 +163,15 @@ impl Reporter {
     /// The fields of the last event, if there was one.
     pub(super) fn written(&self) -> Option<NoticeKey> {
         let Notice { report, cluster } = &self.notice;
-        self.is_written
-            .then(|| (report.state().word(), report.members_up, report.members, cluster.clone()))
+        self.is_written.then(|| {
+            (
+                report.state().word(),
+                report.members_up,
+                report.members,
+                report.has_been_current,
+                cluster.clone(),
+            )
+        })
     }
 
     /// The notice that the client lacks.
@@ -172,16 +186,21 @@ impl Reporter {
 
     /// Writes a notice that was [due](Self::due) before the follower was polled, unless it would overtake
     /// values. `is_drained` says that the follower had nothing.
-    pub(super) fn write(&mut self, chunk: &mut String, notice: Notice, is_drained: bool) {
-        let Report { state, members_up, members } = notice.report;
-        let vouches = state == Currency::CaughtUp && self.notice.report.state != Currency::CaughtUp;
-        if vouches && !is_drained {
+    pub(super) fn write(&mut self, chunk: &mut String, mut notice: Notice, is_drained: bool) {
+        // The node may have got its first values during this stream, so `has_been_current` waits for them, too.
+        let last = self.notice.report;
+        notice.report.has_been_current &=
+            is_drained || last.has_been_current || last.state == Currency::CaughtUp;
+        let Report { state, members_up, members, has_been_current } = notice.report;
+        let vouches = state == Currency::CaughtUp && last.state != Currency::CaughtUp;
+        if vouches && !is_drained || self.is_written && notice == self.notice {
             return;
         }
         let status = event::Status {
             status: notice.report.state(),
             members_up: members_up as u64,
             members: members as u64,
+            has_been_current,
             // This is read after the report, so a member that has just left is in at least one of the counts.
             former_members: self.gossiper.former_members() as u64,
             cluster: notice.cluster.texts().collect(),

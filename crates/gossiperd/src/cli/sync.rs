@@ -31,10 +31,14 @@ pub(crate) struct SyncArgs {
     pub(crate) check: Option<String>,
 
     /// A shell command that runs after the check has passed; it is retried until it succeeds
+    ///
+    /// With --stage or --health, a change is rolled back once its reload has failed for 20 seconds.
     #[arg(long, value_name = "COMMAND")]
     pub(crate) reload: Option<String>,
 
     /// Try a change whose check has failed this many more times, after 1s, 2s, 4s, and so on
+    ///
+    /// N is at most 10.
     #[arg(long, value_name = "N", default_value = "0", value_parser = retries)]
     pub(crate) check_retries: u32,
 
@@ -47,6 +51,8 @@ pub(crate) struct SyncArgs {
     pub(crate) gather: Duration,
 
     /// Replace a key's file even if someone else has written or edited it, or it is from another cluster
+    ///
+    /// In a folder from another cluster, this also deletes the synced files that have no key in this cluster.
     #[arg(long)]
     pub(crate) take_over: bool,
 
@@ -68,6 +74,8 @@ pub(crate) struct SyncArgs {
     pub(crate) dead_after: Duration,
 
     /// Remove the agent's report when it stops, so that no rollout waits for a machine that is gone
+    ///
+    /// Rollouts also go on if the agent dies while it runs proven files.
     #[arg(long)]
     pub(crate) deregister: bool,
 

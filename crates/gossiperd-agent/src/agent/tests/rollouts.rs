@@ -406,3 +406,21 @@ fn the_retries_of_a_first_check_end_before_the_agent_is_ready() {
         assert_eq!(host.events.join(" "), "Check Check Check Check Ready");
     }
 }
+
+#[test]
+fn an_isolated_node_fills_a_folder_if_it_has_been_current_and_its_newest_values_pass() {
+    for (has_been_current, once, newest, is_filled) in [
+        (true, false, "a=2", true),
+        (false, false, "a=2", false),
+        (true, true, "a=2", false),
+        (true, false, "a=bad", false),
+        (true, false, "a", false),
+    ] {
+        let mut it = Machine::new();
+        (it.source.has_stale_values, it.settings.once) = (has_been_current, once);
+        it.restart(false, None);
+        it.news(&["a=1"]);
+        let news = it.news(&[newest]);
+        assert_eq!(it.step(news).is_filled, is_filled, "{has_been_current} {once} {newest}");
+    }
+}

@@ -53,7 +53,9 @@ fn responses_and_streams_follow_the_status() {
     let mut b = cluster.node("b", &["--join", &a.address]);
     assert!(stream.any(|event| event == status("caught_up", 2, 2)));
     b.kill();
-    assert!(stream.any(|event| event == status("isolated", 1, 2)));
+    let mut isolated = status("isolated", 1, 2);
+    isolated.1["has_been_current"] = true.into();
+    assert!(stream.any(|event| event == isolated));
     assert_eq!(head(&a, "/v1/topics/t/keys"), "200 isolated 1/2");
     assert_eq!(head(&a, "/v1/topics/t/events"), "200 isolated 1/2");
 

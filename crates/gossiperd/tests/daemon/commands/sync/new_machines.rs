@@ -77,6 +77,24 @@ fn a_new_machine_is_ready_after_its_check_and_before_its_reload() {
 }
 
 #[test]
+fn a_new_machine_is_ready_at_an_isolated_node_that_has_been_current_before_its_restart() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(2, &[]);
+    set(&nodes[0], "k", "good");
+    nodes.iter_mut().for_each(|it| it.kill());
+    nodes[0].start();
+    let manager = UnixDatagram::bind(cluster.path("notify")).unwrap();
+    manager.set_nonblocking(true).unwrap();
+    let mut command = Command::new(GOSSIPERD);
+    command.env("NOTIFY_SOCKET", cluster.path("notify"));
+    let flags = ["--ready-when-filled", "--check=true", "--deregister"];
+    let agent = Agent::of(command, &cluster, "web", &[&nodes[0]], &flags);
+    wait_until("it is ready", || manager.recv(&mut [0; 100]).is_ok());
+    assert_eq!(agent.file("k").unwrap(), "good");
+    agent.wait_for_log("warning: the first files may be stale");
+}
+
+#[test]
 fn check_retries_outlast_a_passing_failure_and_then_end() {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
