@@ -1,5 +1,5 @@
 # A workflow for GitHub Actions. Copy it to .github/workflows in the repository that has conf.d, and
-# copy the script `deploy` to that repository's root.
+# copy the scripts `deploy` and `upload-commit` to that repository's root.
 name: deploy
 on:
   push:
@@ -10,9 +10,13 @@ on:
         description: Repeat a held change. Only choose this if the change hasn't harmed a machine.
         type: boolean
         default: false
+      overwrite:
+        description: Overwrite a rollback or a hotfix. First read the difference that the failed job shows.
+        type: boolean
+        default: false
 
 # One deploy runs at a time, and a newer job waits until the running job has ended. Only the newest
-# job waits, so if a push cancels your repeat, start the repeat again.
+# job waits, so if a push cancels your manual run, start that run again.
 concurrency:
   group: deploy-nginx
   cancel-in-progress: false
@@ -30,5 +34,5 @@ jobs:
       GOSSIPERD_TOKEN_FILE: /etc/gossiper/pipeline.token
     steps:
       - uses: actions/checkout@v4
-      # A push has no inputs, so it never repeats a held change.
-      - run: ./deploy ${{ inputs.repeat && '--repeat' || '' }}
+      # A push has no inputs, so it never repeats a held change, and never overwrites a person's files.
+      - run: ./deploy ${{ inputs.repeat && '--repeat' || '' }} ${{ inputs.overwrite && '--overwrite' || '' }}

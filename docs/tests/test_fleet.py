@@ -1,16 +1,18 @@
 """Runs the tokens, the settings, and the pipeline of deploy/fleet, and the recipe for signatures.
 
-The agents here have no service. tests/systemd runs the same example with nginx and the units.
+Most agents here have no service. tests/systemd runs the same example with the units.
 """
 
 import fcntl
 import json
 import os
+import shutil
+import signal
 import subprocess
 from pathlib import Path
 
 import pytest
-from cluster import GOSSIPERD, wait_until
+from cluster import GOSSIPERD, free_address, http, wait_until
 from pages import ROOT, blocks
 
 EXAMPLE = ROOT / "deploy/fleet"
@@ -28,6 +30,7 @@ class Fleet:
     def environment(self, role):
         return os.environ | {
             "PATH": f"{self.folder}:{Path(GOSSIPERD).parent}:{os.environ['PATH']}",
+            "TMPDIR": str(self.folder),
             "GOSSIPERD_URL": self.node.url,
             "GOSSIPERD_TOKEN_FILE": str(self.folder / role),
         }
@@ -54,18 +57,74 @@ class Fleet:
         changes = {"check": f"! grep -rs typo {name}/*", "reload": "true", **changes}
         changes["check_retries"] = "0"
         if topic == "nginx":
-            changes |= {"health": "true", "health_every": "100ms", "soak": "300ms"}
+            changes = {"health": "true", "health_every": "100ms", "soak": "300ms", **changes}
         settings |= {f"GOSSIPERD_{key.upper()}": value for key, value in changes.items()}
         script = f"mkdir {name}; exec gossiperd sync {topic} {name} --name {name}"
         process = self.start(script, settings | self.environment("AGENTS"))
         wait_until(lambda: f'"name":"{name}"' in self.run(f"gossiperd rollout {topic} --json"))
         return process
 
-    def commit(self, text):
+    def commit(self, text, path="conf.d/site.conf"):
         self.run(f"""
-            git init -q -b main origin; cd origin; mkdir -p conf.d; printf {text} >conf.d/site.conf
-            git add .; git -c user.name=a -c user.email=a@example.com commit -qm {text}
+            git init -q -b main origin; cd origin; mkdir -p conf.d; printf '{text}' >'{path}'
+            git add .; git -c user.name=a -c user.email=a@example.com commit -qm '{text}'
         """)
+
+    def job(self, flags: str = "", code: int = 0) -> str:
+        """Runs the pipeline as GitHub Actions does, in a fresh clone without the history."""
+        clone = 'rm -rf job; git clone -q --depth 1 "file://$PWD/origin" job; cd job'
+        return self.run(f"{clone}; exec {EXAMPLE}/deploy {flags} 2>&1", "THE-PIPELINE", code)
+
+    def refused_job(self, flags: str = "") -> str:
+        before = self.run("gossiperd export nginx")
+        output = self.job(flags, code=1)
+        assert "nothing was uploaded" in output and self.run("gossiperd export nginx") == before
+        return output
+
+    def interrupted_job(self, command: str, script: str, code: int) -> str:
+        """Runs a script when the job is about to run this command of gossiperd."""
+        wrapper = self.folder / "gossiperd"
+        wrapper.write_text(f"""#!/bin/sh
+            case "$*" in "{command} "*) rm {wrapper}; {script} ;; esac
+            exec {GOSSIPERD} "$@"
+        """)
+        wrapper.chmod(0o755)
+        return self.job(code=code)
+
+    def web_server(self, name: str, **settings: str) -> str:
+        """Starts nginx and its agent, and returns the site's URL."""
+        home, address = self.folder / f"{name}.nginx", free_address()
+        home.mkdir()
+        kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+        (home / "nginx.conf").write_text(f"""
+            daemon off; pid pid; error_log log; events {{}}
+            http {{
+                access_log off; {" ".join(f"{kind}_temp_path temp;" for kind in kinds)}
+                server {{
+                    listen {address};
+                    location = / {{ return 200; }}
+                    include {self.folder}/{name}/*.conf;
+                }}
+            }}
+        """)
+        program, nginx = shutil.which("nginx") or "/usr/sbin/nginx", home / "nginx"
+        nginx.write_text(f'#!/bin/sh\nexec {program} -p {home} -c nginx.conf -e log "$@"')
+        nginx.chmod(0o755)
+        server = self.cluster.enter_context(subprocess.Popen([nginx]))
+        self.cluster.callback(server.terminate)
+        wait_until((home / "pid").exists)
+        paths = f"PATH={home}:$PATH NGINX_PID_FILE={home}/pid NGINX_ERROR_LOG={home}/log"
+        settings |= {"check": f"{nginx} -t", "reload": f"{paths} {ROOT}/deploy/reload-nginx"}
+        health = f"curl -fsS --retry 2 --retry-all-errors {address}"
+        self.agent("nginx", name, health=health, **settings)
+        return f"http://{address}"
+
+    def wait_for_states(self, **states: str) -> None:
+        def present() -> dict[str, str]:
+            stages = json.loads(self.run("gossiperd rollout nginx --json"))["stages"]
+            return {it["name"]: it["state"] for stage in stages for it in stage["machines"]}
+
+        wait_until(lambda: states.items() <= present().items())
 
     def site(self, name):
         return (self.folder / name / "site.conf").read_text()
@@ -114,9 +173,122 @@ def test_only_a_manual_run_repeats_a_held_change(fleet: Fleet) -> None:
     fleet.commit("second")
     fleet.run(f"touch outage; {deploy}", "THE-PIPELINE", code=1)
     assert "deploy --repeat" in fleet.run(f"rm outage; {deploy}", "THE-PIPELINE", code=1)
+    fleet.run(f"{deploy} --overwrite", "THE-PIPELINE", code=1)
     assert fleet.site("web2") == "first"
     fleet.run(f"{deploy} --repeat", "THE-PIPELINE")
     assert fleet.site("web2") == "second"
+
+
+def test_nginx_stays_rid_of_a_harmful_deploy_that_two_good_ones_have_followed(fleet: Fleet) -> None:
+    urls = [
+        fleet.web_server("web1", stage="canary"),
+        fleet.web_server("web2", stage="fleet", after="canary"),
+    ]
+
+    def commit(page: str, text: str) -> None:
+        fleet.commit(f"location /{page} {{ return 200 {text}; }}\\n", f"conf.d/{page}.conf")
+
+    def served(page: str) -> set[str]:
+        return {http.get(f"{url}/{page}", headers={"Connection": "close"}).text for url in urls}
+
+    for page, text in [("shop", "good"), ("shop", "harmful"), ("blog", "new"), ("help", "new")]:
+        commit(page, text)
+        fleet.job()
+    go_back = f"{EXAMPLE}/upload-commit HEAD~3"
+    assert "harmful" in fleet.run(f"cd origin; echo n | {go_back}", code=1)
+    assert served("shop") == {"harmful"}
+    assert "gossiperd override nginx" in fleet.run(f"cd origin; echo y | {go_back}")
+    assert served("shop") == {"good"}
+    assert "override" not in fleet.run("gossiperd keys nginx")
+
+    fleet.commit("typo", "README.md")
+    assert "+location /shop { return 200 harmful; }" in fleet.refused_job()
+    commit("blog", "newer")
+    fleet.refused_job()
+    fleet.refused_job("--repeat")
+    assert served("shop") == {"good"}
+
+    fleet.run("cd origin; git restore --source HEAD~5 conf.d")
+    fleet.commit("restored", "README.md")
+    fleet.job()
+    commit("blog", "newest")
+    fleet.job()
+    assert (served("shop"), served("blog")) == ({"good"}, {"newest"})
+
+
+def test_a_job_overwrites_a_persons_files_only_on_request(fleet: Fleet) -> None:
+    fleet.agent("nginx", "web", stage="canary")
+    fleet.run("gossiperd set nginx site.conf manual")
+    fleet.commit("first")
+    assert "No job has left a record" in fleet.refused_job()
+    fleet.commit("manual")
+    fleet.job()
+    fleet.run("gossiperd override nginx")
+    fleet.commit("odd", 'conf.d/-a  "b" \\é.conf')
+    fleet.job()
+    for change in ["set nginx site.conf hotfix", "set nginx new.conf 1", "remove nginx site.conf"]:
+        fleet.run(f"gossiperd {change}")
+        assert f"of nginx:\n  {change.split()[2]}\nThe commit" in fleet.refused_job()
+        fleet.job("--overwrite")
+        assert fleet.site("web") == "manual"
+
+
+def test_the_next_job_finishes_for_a_dead_one_unless_a_person_has_gone_back(fleet: Fleet) -> None:
+    def die_after(script: str) -> None:
+        fleet.interrupted_job("upload nginx", f"{script}; kill -9 $PPID; exit", -signal.SIGKILL)
+
+    fleet.agent("nginx", "web", stage="canary")
+    nothing, half, everything = "true", "gossiperd set nginx site.conf 1", 'gossiperd "$@"'
+    for number, written in enumerate([nothing, half, everything]):
+        fleet.commit(number)
+        fleet.commit(number, "conf.d/other.conf")
+        die_after(written)
+    fleet.commit("good")
+    fleet.job()
+    assert fleet.site("web") == "good"
+
+    # After each rollback, the topic has the same files as if the job had died before its upload.
+    for path in ["conf.d/site.conf", "conf.d/added.conf"]:
+        fleet.commit("harmful", path)
+        die_after(everything)
+        fleet.run("gossiperd rollback nginx --yes --wait-applied")
+        fleet.refused_job()
+        fleet.job("--overwrite")
+
+
+def test_a_job_notices_a_hotfix_while_it_prepares_its_record(fleet: Fleet) -> None:
+    fleet.commit("first")
+    hotfix = "gossiperd set nginx site.conf hotfix >/dev/null"
+    assert "someone has just changed" in fleet.interrupted_job("history", hotfix, code=1)
+    fleet.refused_job()
+
+
+def test_a_job_does_not_believe_an_isolated_node(fleet: Fleet) -> None:
+    fleet.commit("first")
+    assert "has no agent" in fleet.job(code=1)
+    other = fleet.cluster.node(f"--join={fleet.node.address}")
+    wait_until(lambda: "connected" in fleet.run("gossiperd members"))
+    other.process.terminate()
+    wait_until(lambda: "isolated" in fleet.run("gossiperd keys nginx 2>&1"))
+    fleet.commit("second")
+    assert "needs a current node" in fleet.refused_job()
+
+
+def test_a_death_during_an_outage_leaves_no_blame_on_proven_files(fleet: Fleet) -> None:
+    settings = {"stage": "canary", "health": "test ! -e outage", "dead_after": "5s"}
+    victim, *_ = [fleet.agent("nginx", name, **settings) for name in "abc"]
+    fleet.commit("first")
+    fleet.job()
+    fleet.run("touch outage")
+    fleet.wait_for_states(a="failed", b="failed", c="failed")
+    victim.kill()
+    fleet.wait_for_states(a="dead")
+    fleet.run("rm outage")
+    fleet.wait_for_states(a="gone", b="applied", c="applied")
+    output = fleet.job()
+    assert "gone" in output and "failed" not in output
+    token = {"Authorization": "Bearer SECRET-OF-THE-OPERATOR"}
+    assert 'state="gone"} 1' in http.get(f"{fleet.node.url}/metrics", headers=token).text
 
 
 def test_an_expired_certificate_is_refused_unless_it_is_stored_already(fleet: Fleet) -> None:
@@ -174,6 +346,8 @@ def test_agents_take_only_signed_revisions(fleet):
     for change in ["set nginx site.conf forged", "set nginx more.conf 1", "remove nginx site.conf"]:
         assert "failed: check" in fleet.run(f"gossiperd {change} --wait-applied", code=1)
         assert fleet.site("web") == "newer"
-        fleet.run(deploy, "THE-PIPELINE")
+        fleet.run(f"{deploy} --overwrite", "THE-PIPELINE")
     fleet.run("gossiperd rollback nginx --yes --wait-applied")
     assert fleet.site("web") == "older"
+    fleet.run(f"cp {EXAMPLE}/upload-commit .; cd origin; echo y | ../upload-commit HEAD")
+    assert fleet.site("web") == "newer"
