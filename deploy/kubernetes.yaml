@@ -73,6 +73,8 @@ spec:
           env:
             # Empty pods found a cluster only when all of these have answered. The Service's own name wouldn't do, because
             # it leaves out a pending pod, whose volume may have the data. With fewer replicas, name only those.
+            # Replace a lost seed with a running member. Remove a seed only if another running member with the data
+            # remains in the list, or to found a new cluster.
             - name: GOSSIPERD_JOIN
               value: "gossiperd-0.gossiperd-nodes:7000,gossiperd-1.gossiperd-nodes:7000,gossiperd-2.gossiperd-nodes:7000"
             - {name: GOSSIPERD_HTTP, value: "0.0.0.0:8080"}
