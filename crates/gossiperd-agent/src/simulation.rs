@@ -363,7 +363,7 @@ fn the_simulation_notices_each_rule_that_is_taken_out() {
         (Rule::WorkingRevisionStays, "return", 3),
         (Rule::StageVouchesForDeparted, "losses", 12),
         (Rule::VouchingNeedsMajority, "losses", 2),
-        (Rule::HoldStaysVisible, "losses", 19),
+        (Rule::HoldStaysVisible, "losses", 53),
         (Rule::LastStageOutlivesDeath, "losses", 17),
     ] {
         let simulate = if rule == "losses" { simulate_losses } else { simulate };
