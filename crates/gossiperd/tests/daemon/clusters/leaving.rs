@@ -123,9 +123,10 @@ fn a_cluster_of_the_released_version_upgrades_leaves_and_rolls_back() {
 }
 
 #[test]
-#[ignore = "needs version 0.5.0; .ci/older-releases builds it"]
+#[ignore = "needs older releases; .ci/older-releases builds them"]
 fn a_cluster_of_an_older_release_upgrades_leaves_and_rolls_back() {
     upgrade_leave_and_roll_back("0.5.0");
+    upgrade_leave_and_roll_back("0.7.0");
 }
 
 fn upgrade_leave_and_roll_back(version: &str) {

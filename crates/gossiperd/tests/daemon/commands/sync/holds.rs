@@ -66,6 +66,12 @@ fn released_agents_see_the_hold_of_a_replaced_canary() {
     kill_twice(&daemon_of(LATEST));
 }
 
+#[test]
+#[ignore = "needs version 0.7.0; .ci/older-releases builds it"]
+fn agents_of_an_older_release_see_the_hold_of_a_replaced_canary() {
+    kill_twice(&daemon_of("0.7.0"));
+}
+
 /// All agents but the mortal one run this program.
 fn kill_twice(program: &str) {
     let cluster = Cluster::new();
