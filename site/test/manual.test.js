@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { pathToFileURL } from "node:url";
+import { searchIn } from "../src/manual/search.js";
 import { buildManual } from "../tools/manual.js";
 import { addressOf } from "../tools/manual/addresses.js";
 import { readText, ROOT, SITE } from "../tools/paths.js";
@@ -52,11 +53,42 @@ async function siteOf(files) {
 }
 
 describe("the built manual", () => {
+  const sections = JSON.parse(readText(site, filesIn(site).find((file) => file.startsWith("manual/sections-"))));
+
   test("no link, anchor, or search result is dead, also among the workbench's links", () => {
     const source = filesIn(join(SITE, "src/page")).map((file) => readText(SITE, "src/page", file)).join("\n");
     const fromWorkbench = Array.from(source.matchAll(/["'`](manual\/[^"'`]*)/g), (it) => it[1]);
-    const sections = JSON.parse(readText(site, filesIn(site).find((file) => file.startsWith("manual/sections-"))));
     assert.deepEqual(deadLinks(site, [...fromWorkbench, ...sections.map((it) => `manual/${it.address}`)]), []);
+  });
+
+  test("every address that a release has published still leads somewhere", () => {
+    const lines = filesIn(join(SITE, "test/published")).flatMap((file) => readText(SITE, "test/published", file).trim().split("\n"));
+    const links = lines.map((line) => line.split(" ")).flatMap(([page, ...ids]) => [page, ...ids.map((id) => `${page}#${id}`)]);
+    const dead = deadLinks(site, links.map((link) => `manual/${link}`));
+    assert.deepEqual(dead, [], `add these addresses to docs/moved.txt:\n${dead.join("\n")}`);
+  });
+
+  test("the reference has each command's help, and each route and type of the API", () => {
+    const textOf = (heading) => sections.find((it) => it.address.startsWith("reference/") && it.heading === heading).text;
+    assert.match(textOf("gossiper check"), /--task/);
+    assert.match(textOf("gossiperd serve"), /--retain-total .*GOSSIPERD_RETAIN_TOTAL/);
+    const { paths, components } = JSON.parse(readText(ROOT, "crates/gossiperd-server/src/api/openapi.json"));
+    for (const [path, methods] of Object.entries(paths)) {
+      for (const method of Object.keys(methods)) assert.match(textOf(`${method.toUpperCase()} ${path}`), /Responses: 20\d/);
+    }
+    for (const [name, { properties }] of Object.entries(components.schemas)) {
+      for (const field of Object.keys(properties)) assert.ok(textOf(name).includes(`${field} (`), `${name}.${field}`);
+    }
+    assert.doesNotMatch(readText(site, "manual/reference/http.html"), /undefined|\[object/);
+  });
+
+  test("a question finds what its key words find", () => {
+    const search = searchIn(sections);
+    const found = (query) => search(query, 3).best.map((it) => it.address);
+    for (const { heading } of sections.filter((_, at) => at % 10 === 0)) {
+      for (const start of ["What is", "How do I", "why doesn't my"]) assert.deepEqual(found(`${start} ${heading}?`), found(heading));
+    }
+    assert.match(found("what is gossip")[0], /^learn\/why-gossip/);
   });
 
   test("every page in docs is in the navigation", () => {
@@ -135,6 +167,13 @@ describe("the manual in a browser", () => {
     assert.equal(await reader.text("#chapters [aria-current]"), await reader.text("h1"));
   });
 
+  test("the address of a moved section or page leads to its new place", async () => {
+    for (const [old, place] of [["daemon/api.html#positions", "daemon/streams.html#positions"], ["learn/four-tasks.html", "learn/why-gossip.html"]]) {
+      await open(old);
+      await page.waitForFunction((end) => location.href.endsWith(end), {}, place);
+    }
+  });
+
   test("an example is shown as it is in the repository", async () => {
     await open("repository/index.html");
     await follow("article a[href$='fanout-py.html']");
@@ -143,7 +182,7 @@ describe("the manual in a browser", () => {
 
   test("the search finds titles, names, flags, beginnings, misspelled words, and questions", async () => {
     const cases = {
-      "virtual time": /^learn\/virtual-time/, "check_acks": /^(learn|repository\/PROTOCOL)/, "--retain-total": /^daemon\//,
+      "virtual time": /^learn\/virtual-time/, "check_acks": /^(learn|repository\/PROTOCOL)/, "--retain-total": /^(daemon|reference)\//,
       "troublesh": /^daemon\/troubleshooting/, "invalidaton": /^daemon\/recipes\/cache-invalidation/,
       "how do I rotate the secret?": /^daemon\/operations/,
     };

@@ -45,12 +45,12 @@ export async function buildManual(folder, root = ROOT) {
     eleventy.setNunjucksEnvironmentOptions({ autoescape: true, trimBlocks: true, lstripBlocks: true });
     eleventy.addFilter("from", (/** @type {string} */ to, /** @type {string} */ from) => between(from, to));
     pages.forEach((page, number) => {
-      const { text, path, address, title, download, links } = page;
+      const { text, path, address, title, download, links, moves } = page;
       const place = path === FRONT_PAGE ? -1 : places.get(address);
       const neighbors = place === undefined ? {} : { previous: order[place - 1], next: order[place + 1] };
       // Only Markdown reads the text, so a `{{` in the manual stays as it is.
       const settings = { permalink: address, layout: "page.njk", templateEngineOverride: "md" };
-      eleventy.addTemplate(`${number}.md`, text, { ...shared, ...neighbors, ...settings, path, address, title, download, links, outline: outline(page) });
+      eleventy.addTemplate(`${number}.md`, text, { ...shared, ...neighbors, ...settings, path, address, title, download, links, moves, outline: outline(page) });
     });
   }
 

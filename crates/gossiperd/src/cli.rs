@@ -116,6 +116,8 @@ pub(crate) enum Command {
     /// again, remove the file `left` from its data folder, and restart it.
     Leave(LeaveArgs),
     /// Remove a dead machine from the member list; it joins again if it comes back
+    ///
+    /// The command fails if the name is unknown, or if the member is still connected.
     Forget(ForgetArgs),
     /// Print a script that completes commands and flags in your shell
     ///
@@ -223,6 +225,9 @@ pub(crate) struct PublishArgs {
     pub(crate) message: Option<String>,
 
     /// Don't take stdin for text: keep a byte order mark, and don't convert UTF-16
+    ///
+    /// Without this flag, the command drops a byte order mark, converts UTF-16 with such a mark to
+    /// UTF-8, and warns about other input that isn't UTF-8.
     #[arg(long)]
     pub(crate) raw: bool,
 
@@ -269,6 +274,8 @@ pub(crate) struct SubscribeArgs {
     pub(crate) from_now: bool,
 
     /// Print JSON objects with ids, publishers, and times
+    ///
+    /// The field `topic` appears only with --history or --reader.
     #[arg(long)]
     pub(crate) json: bool,
 
@@ -302,6 +309,9 @@ pub(crate) struct WatchArgs {
     pub(crate) patterns: Vec<String>,
 
     /// Begin with the newest values, with the history, or with new messages
+    ///
+    /// `latest` omits messages without a key, which the other modes print as `TOPIC PAYLOAD`.
+    /// --prefix, --changes, --no-renewals, and --status work only with `latest`.
     #[arg(long, default_value = "latest", value_parser = ["latest", "start", "now"])]
     pub(crate) from: String,
 
@@ -310,6 +320,8 @@ pub(crate) struct WatchArgs {
     pub(crate) prefix: Option<String>,
 
     /// Don't print an unchanged value again after a TTL renewal or a lost connection
+    ///
+    /// A reconnect then prints neither `restarted` nor `live`.
     #[arg(long)]
     pub(crate) changes: bool,
 

@@ -1,4 +1,4 @@
-// The search field and the colors of the manual's pages. Everything else works without a script.
+// The search field, the colors, and the redirects of the manual's pages. Everything else works without a script.
 
 import { count, el, startTheme } from "play:report.js";
 import { searchIn } from "./search.js";
@@ -61,6 +61,15 @@ function closeUnlessInside({ target }) {
   if (!(target instanceof Node && finder.contains(target))) found.hidden = true;
 }
 
+/** Without a script, the reader clicks this link. */
+function followMove() {
+  const moves = [...document.querySelectorAll(".moved")];
+  const link = (moves.find((it) => `#${it.id}` === location.hash) ?? moves.find((it) => !it.id))?.querySelector("a");
+  if (link) location.replace(link.href);
+}
+
+addEventListener("DOMContentLoaded", followMove);
+addEventListener("hashchange", followMove);
 query.addEventListener("focus", showResults);
 query.addEventListener("input", showResults);
 finder.addEventListener("keydown", onKey);

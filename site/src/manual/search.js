@@ -1,6 +1,7 @@
 // Finds sections of the manual by their words.
 
 import MiniSearch from "minisearch";
+import { stemmer } from "stemmer";
 
 /** @typedef {{ address: string, page: string, heading: string, text: string }} Section */
 
@@ -10,12 +11,23 @@ const EXCERPT_CHARACTERS = 190;
 const CHARACTERS_BEFORE_MATCH = 50;
 /** Each word costs a walk through the index, so a pasted page is cut short. */
 const QUERY_WORDS_MAX = 16;
+/** The words that make a question of key words. The last ones are what remains of words such as "doesn't". */
+const FILLERS = new Set(`a about am an and any are as at be been but by can could did do does for from had has have how i if in into is it its
+  me my of on or our should so than that the their them then there these they this to us was we were what when where which who why will
+  with would you your aren didn doesn don isn ll m s t ve wasn won`.split(/\s+/));
 
 /** @param {string} text @returns {string[]} */
 const words = (text) => text.toLowerCase().match(WORD) ?? [];
 
-/** A name is also found by its parts, such as `acks`. @param {string} word */
-const withParts = (word) => [...new Set([word, ...word.split(/[_-]/)])];
+/** A name is also found by its parts, such as `acks`, and a word by its other forms. @param {string} word */
+const termsOf = (word) => [...new Set([word, ...word.split(/[_-]/)].flatMap((it) => [it, stemmer(it)]))];
+
+/** A query that has only fillers keeps them. @param {string} typed */
+function keyWords(typed) {
+  const all = [...new Set(words(typed))];
+  const keys = all.filter((word) => !FILLERS.has(word));
+  return (keys.length ? keys : all).slice(0, QUERY_WORDS_MAX);
+}
 
 /**
  * Returns the passage with the most of the terms. Its pieces are plain and matching in turn.
@@ -23,7 +35,7 @@ const withParts = (word) => [...new Set([word, ...word.split(/[_-]/)])];
  */
 function excerpt(text, terms) {
   const matches = [...text.matchAll(WORD)].flatMap(({ 0: word, index }) => {
-    const term = withParts(word.toLowerCase()).find((it) => terms.includes(it));
+    const term = termsOf(word.toLowerCase()).find((it) => terms.includes(it));
     return term ? [{ term, from: index, to: index + word.length }] : [];
   });
   const passages = matches.map((first) => {
@@ -42,27 +54,31 @@ function excerpt(text, terms) {
 
 /** Indexes the sections, and returns the function that searches them. @param {Section[]} sections In the order of the navigation. */
 export function searchIn(sections) {
+  /** The manual repeats a few thousand words, so each is stemmed once. @type {Map<string, string[]>} */
+  const vocabulary = new Map();
+  /** Only a word that the manual lacks is unfinished or misspelled. So "gossip" doesn't find `gossiperd`. @param {string} term */
+  const isUnknown = (term) => term.length > 2 && !known.has(term);
   const index = new MiniSearch({
     fields: ["heading", "page", "text"],
     tokenize: words,
-    processTerm: withParts,
+    processTerm: (word) => vocabulary.get(word) ?? vocabulary.set(word, termsOf(word)).get(word),
     searchOptions: {
-      processTerm: (word) => word,
-      prefix: (word) => word.length > 2,
-      combineWith: "AND",
-      boost: { heading: 4, page: 1.5 },
+      processTerm: (word) => stemmer(word),
+      prefix: isUnknown,
+      fuzzy: (term) => isUnknown(term) && 0.2,
+      boost: { heading: 2.5, page: 1 },
       // A match on the first page counts twice as much as a match on the last, so the course comes before the internals.
       boostDocument: (id) => 2 - id / sections.length,
     },
   });
   index.addAll(sections.map((section, id) => ({ id, ...section })));
+  const known = new Set([...vocabulary.values()].flat());
 
   return (/** @type {string} */ typed, /** @type {number} */ shown) => {
-    const query = words(typed).slice(0, QUERY_WORDS_MAX).join(" ");
-    const exact = index.search(query);
-    const similar = exact.length ? exact : index.search(query, { fuzzy: 0.2 });
-    const found = similar.length ? similar : index.search(query, { combineWith: "OR" });
+    // A question has words that its answer lacks, so a section needn't have them all. Each further word multiplies its score.
+    const query = keyWords(typed);
+    const found = index.search(query.join(" "));
     const best = found.slice(0, shown).map(({ id, terms }) => ({ ...sections[id], excerpt: excerpt(sections[id].text, terms) }));
-    return { total: found.length, isExact: exact.length > 0, best };
+    return { total: found.length, isExact: query.every((word) => found[0]?.terms.some((term) => term.startsWith(stemmer(word)))), best };
   };
 }

@@ -4,7 +4,8 @@ import { isUtf8 } from "node:buffer";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join, posix } from "node:path";
 import { addressOf, FRONT_PAGE } from "./addresses.js";
-import { headings, languageOf, linksIn, markdown } from "./markdown.js";
+import { fenced, headings, languageOf, linksIn, markdown } from "./markdown.js";
+import { REFERENCES } from "./reference.js";
 
 /**
  * @typedef {object} Page
@@ -13,25 +14,29 @@ import { headings, languageOf, linksIn, markdown } from "./markdown.js";
  * @property {string} title
  * @property {string} text Its Markdown, which is made up for a source file or a folder.
  * @property {import("markdown-it").Token[]} tokens
- * @property {boolean} isProse Someone has written the Markdown.
+ * @property {boolean} isProse The page explains something, so the search covers it.
  * @property {Record<string, string>} links For each link into the repository, as it is written, the address with its anchor.
+ * @property {{ id: string, address: string }[]} moves Where its former sections are now. An empty id stands for the whole page.
  * @property {{ address: string, name: string }} [download] The unchanged source file.
  */
 
+const MOVED = "docs/moved.txt";
 const IMAGE = /\.(png|jpg|svg)$/;
 const ELSEWHERE = /^([a-z][a-z\d+.-]*:|\/\/|#)/i;
 
 /** @param {string} path @param {string} code */
-function sourceText(path, code) {
-  const longest = (code.match(/`+/g) ?? []).reduce((length, run) => Math.max(length, run.length), 2);
-  const fence = "`".repeat(longest + 1);
-  return `# \`${path}\`\n\n${fence}${languageOf(path, code)}\n${code.replace(/\n$/, "")}\n${fence}\n`;
-}
+const sourceText = (path, code) => `# \`${path}\`\n\n${fenced(languageOf(path, code), code)}`;
 
 /** Subfolders and hidden files are left out, since they may be what a build has left there. @param {string} path @param {string} folder */
 function folderText(path, folder) {
   const names = readdirSync(folder, { withFileTypes: true }).filter((it) => it.isFile() && !it.name.startsWith(".")).map((it) => it.name);
   return `# \`${path}\`\n\n${names.sort().map((name) => `- [\`${name}\`](<${name}>)\n`).join("")}`;
+}
+
+/** The path and the anchor that a link names. @param {string} from The path of the file with the link. @param {string} link */
+function targetOf(from, link) {
+  const [file, anchor = ""] = link.split("#");
+  return [posix.join(from.replace(/[^/]*$/, ""), decodeURIComponent(file)).replace(/\/$/, ""), anchor];
 }
 
 /** The first page is the front page. `files` has the images and downloads by their addresses. @param {string} root The repository. */
@@ -48,7 +53,7 @@ export function collect(root) {
   /** @param {string} path @param {string} address @param {string} text @param {Partial<Page>} more */
   function addPage(path, address, text, more = {}) {
     const tokens = markdown.parse(text, {});
-    pages.push({ path, address, text, tokens, title: headings(tokens)[0]?.text ?? path, isProse: false, links: {}, ...more });
+    pages.push({ path, address, text, tokens, title: headings(tokens)[0]?.text ?? path, isProse: false, links: {}, moves: [], ...more });
     return address;
   }
 
@@ -60,6 +65,7 @@ export function collect(root) {
     }
     const [content, extension] = [readFileSync(join(root, path)), posix.extname(path)];
     const stem = path.slice(0, path.length - extension.length);
+    if (path in REFERENCES) return addPage(path, REFERENCES[path].address, REFERENCES[path].render(content.toString()), { isProse: true });
     if (extension === ".md") return addPage(path, addressOf(stem, ".html"), content.toString(), { isProse: true });
     if (IMAGE.test(path) || !isUtf8(content)) {
       files.set(addressOf(stem, extension), content);
@@ -77,15 +83,29 @@ export function collect(root) {
     return address;
   }
 
+  /** Adds the target of a link, and returns its address with the anchor. @param {string} from A path. @param {string} link */
+  function follow(from, link) {
+    const [path, anchor] = targetOf(from, link);
+    if (path.startsWith("..") || !statusOf(path)) throw new Error(`${from} links to ${link}, which isn't in the repository: correct the link`);
+    return include(path) + (anchor ? `#${anchor}` : "");
+  }
+
+  /** Lets a published address lead to its new place. A removed file leaves a page with only that link. @param {string} old @param {string} place */
+  function redirect(old, place) {
+    const [path, id] = targetOf(MOVED, old);
+    const address = statusOf(path) ? include(path) : addressOf(path.replace(/\.md$/, ""), ".html");
+    if (!pages.some((page) => page.address === address)) addPage(path, address, "# This page has moved\n");
+    pages.find((page) => page.address === address)?.moves.push({ id, address: follow(MOVED, place) });
+  }
+
   include(FRONT_PAGE);
+  for (const [, old, place] of (statusOf(MOVED) ? readFileSync(join(root, MOVED), "utf8") : "").matchAll(/^([^#\s]\S*)(?:[ \t]+(\S+))?/gm)) {
+    if (place) redirect(old, place);
+    else follow(MOVED, old);
+  }
   // The loop also visits the pages that it adds.
   for (const page of pages) {
-    for (const link of linksIn(page.tokens).filter((it) => !ELSEWHERE.test(it))) {
-      const [file, anchor] = link.split("#");
-      const path = posix.join(page.path.replace(/[^/]*$/, ""), decodeURIComponent(file)).replace(/\/$/, "");
-      if (path.startsWith("..") || !statusOf(path)) throw new Error(`${page.path} links to ${link}, which isn't in the repository: correct the link`);
-      page.links[link] = include(path) + (anchor ? `#${anchor}` : "");
-    }
+    for (const link of linksIn(page.tokens).filter((it) => !ELSEWHERE.test(it))) page.links[link] = follow(page.path, link);
   }
   return { pages, files };
 }

@@ -27,6 +27,13 @@ export function languageOf(path, code) {
   return highlighter.getLanguage(name) ? name : "text";
 }
 
+/** A listing in Markdown, whose fence is longer than any in the code. @param {string} language @param {string} code */
+export function fenced(language, code) {
+  const longest = (code.match(/`+/g) ?? []).reduce((length, run) => Math.max(length, run.length), 2);
+  const fence = "`".repeat(longest + 1);
+  return `${fence}${language}\n${code.replace(/\n$/, "")}\n${fence}\n`;
+}
+
 /** A line of text without its markup. @param {Token} inline */
 export const plain = (inline) => (inline.children ?? [])
   .map(({ type, content }) => (type.endsWith("break") ? " " : type === "text" || type === "code_inline" ? content : "")).join("");

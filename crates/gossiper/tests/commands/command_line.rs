@@ -91,29 +91,26 @@ fn no_help_names_a_file_of_the_repository() {
     }
 }
 
+/// The site builds its reference from `help.txt`, so that it needn't build this program.
 #[test]
-fn the_pages_for_learners_have_every_flag() {
-    // The clocks have a page of their own, and `--bin` only repeats the first argument.
-    let common = ["--virtual", "--real-time", "--races", "--bin", "--help"];
-    let flags_in = |text: &str| {
-        let words = text.split(|char: char| !char.is_ascii_alphanumeric() && char != '-');
-        Vec::from_iter(words.filter(|word| word.starts_with("--")).map(str::to_owned))
-    };
-    for (command, page) in [
-        ("check", include_str!("../../../../docs/learn/check.md")),
-        ("compare", include_str!("../../../../docs/learn/compare.md")),
-        ("grade", include_str!("../../../../docs/learn/grade.md")),
-        ("play", include_str!("../../../../docs/learn/play.md")),
-        ("test", include_str!("../../../../docs/learn/workbench.md")),
-    ] {
-        let (help, documented) = (text(&gossiper(&[command, "--help"]).stdout), flags_in(page));
-        let lines = help.lines().filter(|it| it.starts_with("      --") || it.starts_with("  -"));
-        let flags = Vec::from_iter(lines.map(|line| flags_in(line).remove(0)));
-        assert!(flags.len() > common.len(), "{help}");
-        for flag in flags.iter().filter(|flag| !common.contains(&flag.as_str())) {
-            assert!(documented.contains(flag), "{command} {flag} is missing");
-        }
+#[cfg(target_os = "linux")]
+fn the_reference_has_the_present_help() {
+    let names =
+        commands().into_iter().filter(|name| name != "help").map(|name| format!("{name} --help"));
+    let pages = ["--help".to_owned()].into_iter().chain(names).map(|arguments| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_gossiper"));
+        let output = command.args(arguments.split(' ')).env_clear().env("COLUMNS", "88").output();
+        let help = String::from_utf8(output.unwrap().stdout).unwrap();
+        let lines = Vec::from_iter(help.lines().map(str::trim_end));
+        format!("$ gossiper {arguments}\n{}\n", lines.join("\n"))
+    });
+    let present = Vec::from_iter(pages).join("\n");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/help.txt");
+    if std::env::var_os("GOSSIPER_UPDATE_HELP").is_some() {
+        std::fs::write(path, &present).unwrap();
     }
+    let is_current = std::fs::read_to_string(path).unwrap() == present;
+    assert!(is_current, "{path} is out of date: run this test with GOSSIPER_UPDATE_HELP=1");
 }
 
 #[test]

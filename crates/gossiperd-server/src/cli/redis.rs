@@ -12,10 +12,13 @@ pub(crate) struct RedisArgs {
     ///
     /// This is a backplane for web frameworks: it has channels, but no keys, transactions, or scripts.
     /// Tokens and TLS are those of the HTTP API. With `dev`, the other nodes take the next ports.
+    /// An address other than loopback needs tokens.
     #[arg(long, value_name = "ADDR", value_parser = super::values::socket)]
     pub(crate) redis: Option<SocketAddr>,
 
     /// The TTL of a channel's messages; Redis clients get no older message
+    ///
+    /// The time can be from 1s to 24h.
     #[arg(long, value_name = "TIME", value_parser = max_age, default_value = "1m")]
     pub(crate) redis_max_age: Duration,
 

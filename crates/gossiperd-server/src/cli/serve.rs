@@ -28,13 +28,14 @@ variable, put a space between several values.
 The log goes to stderr. RUST_LOG=gossiper_net=debug shows more of it.")]
 pub struct ServeArgs {
     /// This node's name, unique in the cluster; the default is the host's name
-    #[arg(long, default_value_t = gossiperd_process::service::host_name())]
+    #[arg(long, default_value_t = gossiperd_process::service::host_name(), hide_default_value = true)]
     pub(crate) name: String,
 
     /// This node's site, such as a region or a data center: up to 64 letters, digits, `.`, `_` and `-`
     ///
     /// A message enters each zone once, and a node that catches up asks its own zone first. Wrong or
-    /// missing zones cost only time and traffic. A node can get another zone at any restart.
+    /// missing zones cost only time and traffic. A node can get another zone at any restart. Case
+    /// matters in the name.
     #[arg(long, value_name = "NAME")]
     pub(crate) zone: Option<Zone>,
 
@@ -103,14 +104,15 @@ pub struct ServeArgs {
     /// How much memory all HTTP connections, requests, and responses may hold, such as 1GB
     ///
     /// No token gets more than three quarters of what the others leave. Beyond that, its requests
-    /// wait or get 503.
+    /// wait or get 503. The minimum is 120MB.
     #[arg(long, value_name = "SIZE", value_parser = http_memory, default_value_t = memory::DEFAULT)]
     pub(crate) http_memory: u64,
 
     /// How much memory keys and the index of messages may take, such as 2GB
     ///
     /// Beyond that, new topics with keys, and new keys in large topics, get 507. The default lets a
-    /// full node restart within its cgroup's limit, `ulimit -d`, and the machine's memory.
+    /// full node restart within its cgroup's limit, `ulimit -d`, and the machine's memory. The
+    /// minimum is 1MB. The budget never causes an eviction.
     #[arg(long, value_name = "SIZE", value_parser = memory_budget)]
     pub(crate) memory_budget: Option<u64>,
 
@@ -122,6 +124,8 @@ pub struct ServeArgs {
     pub(crate) no_memory_eviction: bool,
 
     /// Close idle HTTP connections after this time; make it longer than a load balancer's
+    ///
+    /// The time can be from 1s to 24h.
     #[arg(long, value_name = "TIME", value_parser = idle_timeout, default_value = "30s")]
     pub(crate) http_idle_timeout: Duration,
 
@@ -191,7 +195,7 @@ fn address(text: &str) -> Result<Address, String> {
 
 #[derive(Args, Debug)]
 pub struct DevArgs {
-    /// How many nodes to run
+    /// How many nodes to run, up to 1,000
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = nodes)]
     pub(crate) nodes: u16,
 

@@ -34,6 +34,9 @@ pub(crate) struct ChangeArgs {
     pub(crate) if_match: Option<MessageId>,
 
     /// Deduplicate: repeating the command with this key doesn't undo a later change
+    ///
+    /// If the node has this write from an identical run in the last hour, the command only prints
+    /// that write's id.
     #[arg(long, value_name = "KEY")]
     pub(crate) idempotency_key: Option<String>,
 
@@ -181,6 +184,9 @@ pub(crate) struct ImportArgs {
     pub(crate) dry_run: bool,
 
     /// Also remove the keys that the file lacks
+    ///
+    /// The removals follow the writes. With --base, only the keys whose lines you have deleted are
+    /// removed. An input without keys is refused.
     #[arg(long)]
     pub(crate) prune: bool,
 
@@ -209,6 +215,8 @@ pub(crate) struct RepublishArgs {
     pub(crate) topics: Vec<String>,
 
     /// All topics that have keys, except for the reports of agents
+    ///
+    /// The names of the agents' topics end with `.applied` or `.alive`.
     #[arg(long, conflicts_with = "topics")]
     pub(crate) all: bool,
 

@@ -1,8 +1,7 @@
-//! The reference pages list every flag, variable, metric, and alert.
+//! The reference page lists every metric and alert.
 
-use crate::support::{Cluster, stdout};
+use crate::support::Cluster;
 
-const FLAGS: &str = include_str!("../../../../docs/daemon/flags.md");
 const METRICS: &str = include_str!("../../../../docs/daemon/metrics.md");
 
 /// Whether a row of a table has this name in one of its first two columns.
@@ -10,24 +9,6 @@ fn has_row(page: &str, name: &str) -> bool {
     let cells =
         page.lines().filter(|line| line.starts_with('|')).flat_map(|row| row.split('|').take(3));
     cells.flat_map(|cell| cell.split(['`', ' ', '{'])).any(|word| word == name)
-}
-
-#[test]
-fn each_flag_and_variable_has_a_row() {
-    let (serve, dev) = FLAGS.split_once("## `gossiperd dev`").unwrap();
-    for (command, section) in [("serve", serve), ("dev", dev)] {
-        let help = stdout(&[command, "--help"], "");
-        // Descriptions are indented further.
-        let flags = help.iter().filter(|line| line.starts_with("      --"));
-        let flags = flags.filter_map(|line| line.split_whitespace().next());
-        let variables =
-            help.iter().filter_map(|line| line.split_once("[env: ")?.1.split([']', '=']).next());
-        let names = Vec::from_iter(flags.chain(variables));
-        assert!(names.len() >= 8, "{help:?}");
-        for name in names {
-            assert!(has_row(section, name), "add {name} of {command} to docs/daemon/flags.md");
-        }
-    }
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! The manual has every command and every flag.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::process::Command;
 
 use crate::support::GOSSIPERD;
@@ -33,27 +32,24 @@ fn flags_in(text: &str) -> impl Iterator<Item = String> {
     words.filter(|word| word.starts_with("--")).map(str::to_owned)
 }
 
+/// The site builds its reference from `help.txt`, so that it needn't build this program.
 #[test]
-fn the_manual_has_every_command_and_flag() {
-    let documented = |page: &str, heading: &str| {
-        let path = format!("{}/../../docs/daemon/{page}", env!("CARGO_MANIFEST_DIR"));
-        let page = fs::read_to_string(path).unwrap();
-        let section = page.split("\n#").find(|it| it.lines().next().unwrap().contains(heading));
-        BTreeSet::from_iter(flags_in(section.unwrap_or_else(|| panic!("no section on {heading}"))))
-    };
-    let common = documented("commands.md", "Common flags");
-    for command in commands(GOSSIPERD) {
-        let section = documented("commands.md", &format!("`{command}`"));
-        let own = match &*command {
-            // Their flags have a page of their own.
-            "serve" | "dev" => continue,
-            "sync" => documented("agents.md", "Flags"),
-            _ => section,
-        };
-        for flag in flags(GOSSIPERD, &command) {
-            assert!(own.contains(&flag) || common.contains(&flag), "{command} {flag} is missing");
-        }
+fn the_reference_has_the_present_help() {
+    let names = commands(GOSSIPERD).into_iter().map(|name| format!("{name} --help"));
+    let pages = ["--help".to_owned()].into_iter().chain(names).map(|arguments| {
+        let mut command = Command::new(GOSSIPERD);
+        let output = command.args(arguments.split(' ')).env_clear().env("COLUMNS", "88").output();
+        let help = String::from_utf8(output.unwrap().stdout).unwrap();
+        let lines = Vec::from_iter(help.lines().map(str::trim_end));
+        format!("$ gossiperd {arguments}\n{}\n", lines.join("\n"))
+    });
+    let present = Vec::from_iter(pages).join("\n");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/help.txt");
+    if std::env::var_os("GOSSIPER_UPDATE_HELP").is_some() {
+        std::fs::write(path, &present).unwrap();
     }
+    let is_current = std::fs::read_to_string(path).unwrap() == present;
+    assert!(is_current, "{path} is out of date: run this test with GOSSIPER_UPDATE_HELP=1");
 }
 
 #[test]
