@@ -8,7 +8,14 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-PAGES = ("*.md", "cases/README.md", "clients/*/README.md", "crates/gossiper-net/README.md")
+PAGES = (
+    "*.md",
+    "cases/README.md",
+    "clients/*/README.md",
+    "crates/**/*.md",
+    "crates/*/help.txt",
+    "crates/gossiperd-server/src/api/openapi.json",
+)
 FOLDERS = ("docs", "deploy", "examples", "plans")
 
 

@@ -1,4 +1,4 @@
-"""Types the tutorial's commands into a shell, and compares what they print."""
+"""Types the commands of the manual's pages into a shell, and compares what they print."""
 
 import os
 import re
@@ -57,8 +57,8 @@ def shell(tmp_path, address):
             os.killpg(process.pid, signal.SIGKILL)
 
 
-def test_the_commands_print_what_the_page_shows(shell, address):
-    session = "".join(blocks("tutorial.md", "console"))
+def type_page(page, shell, address):
+    session = "".join(blocks(page, "console"))
     session = re.sub(r"127\.0\.0\.1:\d+", lambda it: address(it[0]), session)
     for step in re.split(r"^\$ ", session, flags=re.MULTILINE)[1:]:
         command, *lines = step.splitlines()
@@ -80,4 +80,25 @@ def test_the_commands_print_what_the_page_shows(shell, address):
             # A reader types more slowly than nodes start and catch up, so try again.
             assert lines and time.monotonic() < deadline, f"$ {step}status {status}:\n{output}"
             time.sleep(0.1)
+
+
+def test_the_tutorial_prints_what_the_page_shows(shell, address):
+    type_page("tutorial.md", shell, address)
     assert shell.run("wait") == (0, ""), "the last step stops all nodes"
+
+
+@pytest.mark.parametrize(
+    "page",
+    ["api", "api-limits", "commands", "editing-keys", "keys", "scripts", "status", "streams"],
+)
+def test_the_examples_print_what_the_page_shows(page, shell):
+    # `dev` takes consecutive ports, so its nodes get a loopback address of their own.
+    host, port = "127.0.0.80", int(free_address().rsplit(":", 1)[1])
+
+    def address(written):
+        return f"{host}:{port + int(written[-1])}"
+
+    shell.run(f"gossiperd dev --http {host}:{port} >dev.log 2>&1 &")
+    shell.run(f"export GOSSIPERD_URL=http://{host}:{port}")
+    shell.run(f"until curl -sf {host}:{port + 2}/readyz; do sleep 0.1; done")
+    type_page(f"{page}.md", shell, address)
