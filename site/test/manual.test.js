@@ -168,9 +168,9 @@ describe("the manual in a browser", () => {
   });
 
   test("the address of a moved section or page leads to its new place", async () => {
-    for (const [old, place] of [["daemon/api.html#positions", "daemon/streams.html#positions"], ["learn/four-tasks.html", "learn/why-gossip.html"]]) {
+    for (const [old, place] of [["daemon/api.html#positions", "daemon/streams.html#positions"], ["learn/four-tasks.html", "learn/start.html#the-lessons"]]) {
       await open(old);
-      await page.waitForFunction((end) => location.href.endsWith(end), {}, place);
+      await page.waitForFunction((end) => location.href.endsWith(end) && document.readyState === "complete", { timeout: 120_000 }, place);
     }
   });
 

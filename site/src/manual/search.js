@@ -19,8 +19,11 @@ const FILLERS = new Set(`a about am an and any are as at be been but by can coul
 /** @param {string} text @returns {string[]} */
 const words = (text) => text.toLowerCase().match(WORD) ?? [];
 
+/** The program's name is no form of "gossip". @param {string} word */
+const stem = (word) => (word === "gossiper" ? word : stemmer(word));
+
 /** A name is also found by its parts, such as `acks`, and a word by its other forms. @param {string} word */
-const termsOf = (word) => [...new Set([word, ...word.split(/[_-]/)].flatMap((it) => [it, stemmer(it)]))];
+const termsOf = (word) => [...new Set([word, ...word.split(/[_-]/)].flatMap((it) => [it, stem(it)]))];
 
 /** A query that has only fillers keeps them. @param {string} typed */
 function keyWords(typed) {
@@ -63,7 +66,7 @@ export function searchIn(sections) {
     tokenize: words,
     processTerm: (word) => vocabulary.get(word) ?? vocabulary.set(word, termsOf(word)).get(word),
     searchOptions: {
-      processTerm: (word) => stemmer(word),
+      processTerm: stem,
       prefix: isUnknown,
       fuzzy: (term) => isUnknown(term) && 0.2,
       boost: { heading: 2.5, page: 1 },
@@ -79,6 +82,6 @@ export function searchIn(sections) {
     const query = keyWords(typed);
     const found = index.search(query.join(" "));
     const best = found.slice(0, shown).map(({ id, terms }) => ({ ...sections[id], excerpt: excerpt(sections[id].text, terms) }));
-    return { total: found.length, isExact: query.every((word) => found[0]?.terms.some((term) => term.startsWith(stemmer(word)))), best };
+    return { total: found.length, isExact: query.every((word) => found[0]?.terms.some((term) => term.startsWith(stem(word)))), best };
   };
 }
