@@ -123,7 +123,8 @@ fn a_subscriber_behind_nginx_gets_each_message_when_it_is_published() {
 
 #[test]
 fn the_page_in_the_docs_misses_nothing_when_the_node_restarts() {
-    let (_, page) = include_str!("../../../../docs/daemon/tokens.md").split_once("```html\n").unwrap();
+    let (_, page) =
+        include_str!("../../../../docs/daemon/tokens.md").split_once("```html\n").unwrap();
     let (page, _) = page.split_once("```").unwrap();
     let cluster = Cluster::new();
     let mut node = node(&cluster);
