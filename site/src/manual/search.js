@@ -12,7 +12,7 @@ const CHARACTERS_BEFORE_MATCH = 50;
 /** Each word costs a walk through the index, so a pasted page is cut short. */
 const QUERY_WORDS_MAX = 16;
 /** The words that make a question of key words. The last ones are what remains of words such as "doesn't". */
-const FILLERS = new Set(`a about am an and any are as at be been but by can could did do does for from had has have how i if in into is it its
+const FILLERS = new Set(`a about am an and any are as at be been but by can could did do does for from had happen happens has have how i if in into is it its
   me my of on or our should so than that the their them then there these they this to us was we were what when where which who why will
   with would you your aren didn doesn don isn ll m s t ve wasn won`.split(/\s+/));
 
@@ -69,7 +69,8 @@ export function searchIn(sections) {
       processTerm: stem,
       prefix: isUnknown,
       fuzzy: (term) => isUnknown(term) && 0.2,
-      boost: { heading: 2.5, page: 1 },
+      // A word is rarer among headings than in texts, and so already weighs more there.
+      boost: { heading: 1, page: 0.5 },
       // A match on the first page counts twice as much as a match on the last, so the course comes before the internals.
       boostDocument: (id) => 2 - id / sections.length,
     },
