@@ -19,8 +19,8 @@ const FILLERS = new Set(`a about am an and any are as at be been but by can coul
 /** @param {string} text @returns {string[]} */
 const words = (text) => text.toLowerCase().match(WORD) ?? [];
 
-/** The program's name is no form of "gossip". @param {string} word */
-const stem = (word) => (word === "gossiper" ? word : stemmer(word));
+/** These two names are no forms of "gossip" and "HTTP". @param {string} word */
+const stem = (word) => (word === "gossiper" || word === "https" ? word : stemmer(word));
 
 /** A name is also found by its parts, such as `acks`, and a word by its other forms. @param {string} word */
 const termsOf = (word) => [...new Set([word, ...word.split(/[_-]/)].flatMap((it) => [it, stem(it)]))];
@@ -59,16 +59,16 @@ function excerpt(text, terms) {
 export function searchIn(sections) {
   /** The manual repeats a few thousand words, so each is stemmed once. @type {Map<string, string[]>} */
   const vocabulary = new Map();
-  /** Only a word that the manual lacks is unfinished or misspelled. So "gossip" doesn't find `gossiperd`. @param {string} term */
-  const isUnknown = (term) => term.length > 2 && !known.has(term);
   const index = new MiniSearch({
     fields: ["heading", "page", "text"],
     tokenize: words,
     processTerm: (word) => vocabulary.get(word) ?? vocabulary.set(word, termsOf(word)).get(word),
     searchOptions: {
       processTerm: stem,
-      prefix: isUnknown,
-      fuzzy: (term) => isUnknown(term) && 0.2,
+      // "config" also finds "configuration", but "gossip" doesn't find every name that begins with `gossiper`.
+      prefix: (term) => term.length > 2 && term !== "gossip",
+      fuzzy: (term) => !known.has(term) && 0.2,
+      weights: { prefix: 0.15, fuzzy: 0.15 },
       // A word is rarer among headings than in texts, and so already weighs more there.
       boost: { heading: 1, page: 0.5 },
       // A match on the first page counts twice as much as a match on the last, so the course comes before the internals.
@@ -76,6 +76,7 @@ export function searchIn(sections) {
     },
   });
   index.addAll(sections.map((section, id) => ({ id, ...section })));
+  /** @type {Set<string>} */
   const known = new Set([...vocabulary.values()].flat());
 
   return (/** @type {string} */ typed, /** @type {number} */ shown) => {
