@@ -11,11 +11,14 @@ use crate::tracee::{Call, failure};
 
 /// `FUTEX_BITSET_MATCH_ANY`.
 const ANY: u32 = u32::MAX;
+/// The value on which Rust's `thread::park` waits, and so the receiver of a channel.
+const PARKED: u32 = u32::MAX;
 
 impl Node {
     pub(super) fn futex(&mut self, call: Call) -> Result<Outcome> {
         let [address, operation, value, timeout, target, third] = call.args();
         let (operation, value, third) = (operation as i32, value as u32, third as u32);
+        let parked = Event::Futex { address, value: PARKED, mask: ANY };
         match operation & libc::FUTEX_CMD_MASK {
             libc::FUTEX_WAIT_BITSET | libc::FUTEX_WAKE_BITSET if third == 0 => {
                 Ok(Outcome::Answer(failure(Errno::EINVAL)))
@@ -29,6 +32,11 @@ impl Node {
                 };
                 let span = self.timespec(timeout)?.map(|end| self.clock.until(clock, end));
                 self.await_futex(address, value, third, span)
+            }
+            // A sender wakes its receiver while it holds the channel's lock. Handing over would only
+            // block the receiver again, and would cost four more stops for each message.
+            libc::FUTEX_WAKE if self.threads.events().any(|it| *it == parked) => {
+                Ok(Outcome::Answer(self.wake_futex(address, value.max(1), ANY)? as i64))
             }
             libc::FUTEX_WAKE => self.wake_futex(address, value.max(1), ANY).map(hand_over),
             libc::FUTEX_WAKE_BITSET => self.wake_futex(address, value.max(1), third).map(hand_over),
