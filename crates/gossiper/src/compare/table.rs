@@ -19,7 +19,8 @@ const HEADS: [&str; 8] = [
 const LATE_MS: f64 = 10.0;
 
 /// The programs' problems, the table, and what a reader needs to understand it.
-pub(super) fn text(comparison: &Comparison) -> String {
+/// Scripts may read a piped table, so that table keeps the columns of 0.8.0 and their meanings.
+pub(super) fn text(comparison: &Comparison, is_piped: bool) -> String {
     let rows = || comparison.cases.iter().flat_map(|case| &case.rows);
     let mut text = String::new();
     let mut told: Vec<&str> = Vec::new();
@@ -36,12 +37,14 @@ pub(super) fn text(comparison: &Comparison) -> String {
     }
     let mut widths = HEADS.map(str::len);
     for row in rows() {
-        for (width, cell) in widths.iter_mut().zip(cells(row, comparison)) {
+        for (width, cell) in widths.iter_mut().zip(cells(row, comparison, is_piped)) {
             *width = cell.chars().count().max(*width);
         }
     }
     let line = |cells: [String; 8]| {
-        let padded = cells.iter().zip(widths).map(|(cell, width)| format!("  {cell:<width$}"));
+        let columns = cells.iter().zip(widths).zip(HEADS);
+        let shown = columns.filter(|&(_, head)| !is_piped || head != "complete");
+        let padded = shown.map(|((cell, width), _)| format!("  {cell:<width$}"));
         padded.collect::<String>().trim_end().to_owned()
     };
     let (bold, red) = (Style::new().bold(), AnsiColor::Red.on_default());
@@ -51,13 +54,13 @@ pub(super) fn text(comparison: &Comparison) -> String {
         for row in &case.rows {
             let is_whole = row.reached.is_some_and(|reached| reached.median == 1.0);
             let style = if is_whole { Style::new() } else { red };
-            let _ = writeln!(text, "{style}{}{style:#}", line(cells(row, comparison)));
+            let _ = writeln!(text, "{style}{}{style:#}", line(cells(row, comparison, is_piped)));
         }
     }
-    text + "\n" + &notes(comparison).join("\n")
+    text + "\n" + &notes(comparison, is_piped).join("\n")
 }
 
-fn notes(comparison: &Comparison) -> Vec<String> {
+fn notes(comparison: &Comparison, is_piped: bool) -> Vec<String> {
     let rows = || comparison.cases.iter().flat_map(|case| &case.rows);
     let mut notes = vec![format!("The nodes ran in {} time.", comparison.clock)];
     if comparison.seeds > 1 {
@@ -66,10 +69,10 @@ fn notes(comparison: &Comparison) -> Vec<String> {
         );
     }
     if rows().any(|row| row.time_ms.is_some()) {
-        notes.push(
-            "Complete values have reached every node. Time to all is that of the median value."
-                .into(),
-        );
+        if !is_piped {
+            notes.push("Complete values have reached every node.".into());
+        }
+        notes.push("Time to all is that of the median value; other values may be slower.".into());
     }
     let unfinished = || rows().filter(|row| row.time_ms.is_some_and(|it| it.max.is_infinite()));
     if unfinished().any(|row| !row.still_sending) {
@@ -80,10 +83,10 @@ fn notes(comparison: &Comparison) -> Vec<String> {
     if unfinished().any(|row| row.still_sending) {
         let s = comparison.time_limit_ms as f64 / 1000.0;
         notes.push(format!(
-            "Beyond the run: after {s} s, the nodes hadn't fallen silent. Raise --time-limit."
+            "Beyond the run: after {s} s, the nodes may send more. Raise --time-limit."
         ));
     }
-    if rows().any(|row| empty_replies(row).is_some()) {
+    if !is_piped && rows().any(|row| empty_replies(row).is_some()) {
         notes.push("The messages after a + are replies that brought no new value.".into());
     }
     let failed: usize = rows().map(|row| row.failed_runs).sum();
@@ -114,7 +117,7 @@ fn empty_replies(row: &Row) -> Option<f64> {
     row.empty_replies_per_value.map(|it| it.median).filter(|&count| count > 0.0)
 }
 
-fn cells(row: &Row, &Comparison { seeds, values, .. }: &Comparison) -> [String; 8] {
+fn cells(row: &Row, &Comparison { seeds, values, .. }: &Comparison, is_piped: bool) -> [String; 8] {
     let endless = if row.still_sending { "beyond the run" } else { "never" };
     let cell = |spread, unit: &str, show: &dyn Fn(f64) -> String| cell(spread, unit, endless, show);
     let count = |count: f64| format!("{count:.*}", usize::from(count < 9.95));
@@ -133,9 +136,9 @@ fn cells(row: &Row, &Comparison { seeds, values, .. }: &Comparison) -> [String; 
         cell(row.reached, " %", &percent),
         cell(median(row.complete), "", &|it| format!("{:.0} of {values}", it * f64::from(values))),
         cell(row.time_ms, " s", &seconds),
-        rounds(row),
+        if is_piped { cell(row.rounds, "", &tenths) } else { rounds(row) },
         cell(median(row.hops), "", &|hops| format!("{hops:.0}")),
-        match empty_replies(row).map(count) {
+        match empty_replies(row).filter(|_| !is_piped).map(count) {
             Some(empty) => format!("{} + {empty}", cell(row.other_messages_per_value, "", &count)),
             None => cell(row.messages_per_value, "", &count),
         },
@@ -188,7 +191,7 @@ mod tests {
     }
 
     /// The text of a comparison with one row, which `fill` gives its figures.
-    fn text_of(fill: impl FnOnce(&mut Row)) -> String {
+    fn text_of(is_piped: bool, fill: impl FnOnce(&mut Row)) -> String {
         let design = Design {
             values: 10,
             time_limit: Duration::from_secs(2),
@@ -200,13 +203,13 @@ mod tests {
         let mut comparison = Comparison::new(&design, 3, String::new());
         comparison.add(Setting { nodes: 2, loss: 0.0, partition_ms: 0 }, "a.py", &[]);
         fill(&mut comparison.cases[0].rows[0]);
-        text(&comparison)
+        text(&comparison, is_piped)
     }
 
     #[test]
     fn slow_rounds_are_not_called_never() {
         for still_sending in [false, true] {
-            let text = text_of(|row| {
+            let text = text_of(false, |row| {
                 (row.time_ms, row.rounds) = (always(f64::INFINITY), always(f64::INFINITY));
                 (row.round_ms, row.still_sending) = (always(3000.0), still_sending);
             });
@@ -217,7 +220,7 @@ mod tests {
 
     #[test]
     fn a_row_has_its_complete_values_its_interval_and_its_empty_replies() {
-        let text = text_of(|row| {
+        let text = text_of(false, |row| {
             (row.complete, row.rounds, row.round_ms) = (always(0.6), always(4.2), always(501.0));
             row.other_messages_per_value = always(27.6);
             row.empty_replies_per_value = always(15.0);
@@ -228,8 +231,20 @@ mod tests {
     }
 
     #[test]
+    fn a_piped_table_keeps_its_released_columns() {
+        let text = text_of(true, |row| {
+            (row.complete, row.rounds, row.round_ms) = (always(0.6), always(4.2), always(501.0));
+            (row.messages_per_value, row.empty_replies_per_value) = (always(43.0), always(15.0));
+        });
+        let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(words.contains("reached time to all rounds hops messages/value kB"), "{text}");
+        assert!(words.contains("a.py – – 4.2 – 43 –"), "{text}");
+    }
+
+    #[test]
     fn a_row_says_if_it_rests_on_fewer_runs() {
-        let text = text_of(|it| (it.runs, it.reached, it.time_ms) = (1, always(1.0), always(1.0)));
+        let text =
+            text_of(false, |it| (it.runs, it.reached, it.time_ms) = (1, always(1.0), always(1.0)));
         assert!(text.contains("a.py (1 of 3 runs)  100 %"), "{text}");
         assert!(text.contains("that of the median value"), "{text}");
     }

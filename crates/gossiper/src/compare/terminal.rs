@@ -1,7 +1,7 @@
 //! `gossiper compare` on a terminal: prints the table, and writes the page with the chart.
 
 use std::fs;
-use std::io::{self, Write as _, stderr};
+use std::io::{self, IsTerminal, Write as _, stderr, stdout};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -44,9 +44,12 @@ fn try_run(args: &CompareArgs) -> Result<u8, Failure> {
     let outcomes = runner::play_all(design, &jobs, threads.min(jobs.len()), args.clock, &stop)?;
 
     let comparison = plan.comparison(&outcomes, command_line(None));
+    let is_piped = !stdout().is_terminal();
     let text = match args.json {
         true => serde_json::to_string(&comparison).map_err(crash)?,
-        false => format!("\n{}\nchart  {}", table::text(&comparison), args.report.display()),
+        false => {
+            format!("\n{}\nchart  {}", table::text(&comparison, is_piped), args.report.display())
+        }
     };
     // If the reader is gone, that isn't an error.
     let _ = writeln!(anstream::stdout().lock(), "{text}");
