@@ -105,7 +105,7 @@ def reach(rows: list[Row]) -> Picture:
 
 
 def size(rows: list[Row]) -> Picture:
-    picture = Picture(370, "Rounds until every node has a value, with K = 2")
+    picture = Picture(410, "Rounds until every node has a value, with K = 2")
     xs = {math.log(row["nodes"]): str(row["nodes"]) for row in rows}
     place = axes(picture, (56, 310), (400, 256), xs, {y: str(y) for y in range(0, 11, 2)})
     picture.text((256, 352), "nodes", "gray")
@@ -117,8 +117,13 @@ def size(rows: list[Row]) -> Picture:
         picture.line(points, color)
         for (x, y), row in zip(points, series, strict=True):
             picture.dot((x, y), 4, color)
-            picture.text((x + offset / 2 + 6, y + offset), two_digits(row["rounds"]), color)
+            picture.text(
+                (max(x + offset / 2 + 6, 64), y + offset), two_digits(row["rounds"]), color
+            )
         picture.text((480, points[-1][1] - 26 * name.count("\n")), name, color, "start bold")
+    push, pull = (two_digits(row["messages_per_value"]) for row in rows[-2:])
+    cost = f"At {rows[-1]['nodes']} nodes, pulling costs {pull} messages per value, not {push}."
+    picture.text((WIDTH / 2, 386), cost)
     return picture
 
 
@@ -153,10 +158,14 @@ def coverage(rows: list[Row]) -> Picture:
 
 
 def costs(rows: list[Row]) -> Picture:
+    # `compare` doesn't count messages by type, but both programs forward along the same tree.
+    forwards = rows[0]["other_messages_per_value"]
+    syncs = rows[2]["other_messages_per_value"] - forwards
+    both = (f"{two_digits(forwards)} + {two_digits(syncs)} syncs", forwards, syncs)
     columns = {
         "time to all,\nno faults": list(map(time_bar, rows[:3])),
         "time to all,\npartition of 3 s": list(map(time_bar, rows[3:])),
-        "messages per\nvalue, no faults": list(map(messages_bar, rows[:3])),
+        "messages per\nvalue, no faults": [*map(messages_bar, rows[:2]), both],
     }
     return bars("16 nodes, with the same gossip interval of 1 s", MECHANISMS, columns)
 

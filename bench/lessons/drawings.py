@@ -28,11 +28,11 @@ def everyone() -> Picture:
 
 def load() -> Picture:
     nodes = 10_000
-    picture = Picture(226, f"The load of one value on the busiest of {nodes:,} nodes")
+    picture = Picture(226, f"The busiest sender of one value among {nodes:,} nodes")
     senders = [
         ("Tell everyone", nodes - 1, "violet"),
         ("Gossip to 2 random peers", 2, "green"),
-        ("Forward along a binary tree", 3, "blue"),
+        ("Forward to 2 children in a tree", 2, "blue"),
     ]
     for index, (name, copies, color) in enumerate(senders):
         y = 62 + 54 * index
@@ -77,10 +77,11 @@ def fanout() -> Picture:
     runs = sorted((pushes_received(100, seed) for seed in range(51)), key=len)
     copies = runs[len(runs) // 2]
     reached = len(copies)
-    picture = Picture(244, "How many copies each of 100 nodes gets with K = 2")
+    copies[0] -= 1  # The client's copy is no push.
+    picture = Picture(244, "How many pushes each of 100 nodes gets with K = 2")
     for node in range(100):
         at = (24 + 27 * (node % 20), 62 + 28 * (node // 20))
-        picture.node(at, str(copies[node]), "green" if copies[node] else None, radius=11)
+        picture.node(at, str(copies[node]), "green" if node in copies else None, radius=11)
     picture.text((280, 206), f"{reached} nodes send {2 * reached} pushes, which land at random.")
     picture.text((280, 226), f"Many nodes get several, and {100 - reached} nodes get none.", "red")
     return picture
@@ -123,6 +124,7 @@ def draw_tree(
         picture.dot(place, 16, "paper")
         if colors.get(node) == "dead":
             picture.dead_node(place)
+            picture.text((place[0] + 20, place[1]), f"n{node}", "gray", "start small")
         else:
             picture.node(place, f"n{node}", colors.get(node, "blue"))
     picture.text((x, 236), caption)
@@ -132,7 +134,7 @@ def draw_tree(
 def tree() -> Picture:
     picture = Picture(260, "A tree has exactly one path to each node")
     draw_tree(picture, 140, {}, set(TREE), "6 messages reach 6 peers.")
-    draw_tree(picture, 420, {2: "dead", 4: None, 5: None}, {2, 3, 6, 7}, "A dead n2 cuts off two.")
+    draw_tree(picture, 420, {2: "dead", 4: None, 5: None}, {2, 3, 6, 7}, "n4 and n5 are cut off.")
     return picture
 
 
