@@ -200,6 +200,39 @@ tests:
       - expr: count by (stage) (max_over_time(ALERTS{alertstate="firing"}[5h]))
         eval_time: 5h
         exp_samples: [{labels: '{stage="cut-off"}', value: 1}, {labels: '{stage="all-cut-off"}', value: 1}]
+  - name: a silent stage's alert outlasts the reports, until the machines are back, or for a day
+    interval: 1m
+    input_series:
+      - {series: 'gossiper_agents{stage="cut-off",state="gone"}', values: 0x9 4x39 0x1500}
+      - {series: 'gossiper_agents{stage="cut-off",state="applied"}', values: 6x9 2x1540}
+      - {series: 'gossiper_agents{stage="all-cut-off",state="gone"}', values: 0x9 2x39 stale}
+      - {series: 'gossiper_agents{stage="all-cut-off",state="applied"}', values: 2x9 0x39 stale}
+      - {series: 'gossiper_agents{stage="brief-reports",state="gone"}', values: 0x9 4 4 0x1538}
+      - {series: 'gossiper_agents{stage="brief-reports",state="applied"}', values: 6x9 2x1540}
+      # This stage scales in after its repair.
+      - {series: 'gossiper_agents{stage="repaired",state="gone"}', values: 0x9 4x39 0x200}
+      - {series: 'gossiper_agents{stage="repaired",state="applied"}', values: 6x9 2x79 6x29 2x130}
+      - {series: 'gossiper_agents{stage="replaced",state="gone"}', values: 0x9 3x39 0x200}
+      - {series: 'gossiper_agents{stage="replaced",state="applied"}', values: 6x9 3x9 6x230}
+      - {series: 'gossiper_agents{stage="scraped-while-leaving",state="gone"}', values: 0x9 4 0x239}
+      - {series: 'gossiper_agents{stage="scraped-while-leaving",state="applied"}', values: 6x9 2x240}
+    promql_expr_test:
+      - expr: count by (stage) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{stage="cut-off"}', value: 1}
+          - {labels: '{stage="all-cut-off"}', value: 1}
+          - {labels: '{stage="brief-reports"}', value: 1}
+          - {labels: '{stage="repaired"}', value: 1}
+      - expr: count by (stage) (ALERTS{alertstate="firing"})
+        eval_time: 3h
+        exp_samples:
+          - {labels: '{stage="cut-off"}', value: 1}
+          - {labels: '{stage="all-cut-off"}', value: 1}
+          - {labels: '{stage="brief-reports"}', value: 1}
+      - expr: count by (stage) (ALERTS{alertstate="firing"})
+        eval_time: 1500m
+        exp_samples: []
   - name: a disk that keeps stalling raises one alert, and a single stall neither raises nor hides one
     interval: 15s
     input_series:

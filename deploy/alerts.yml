@@ -131,20 +131,38 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: An agent of {{ $labels.topic }} sends no heartbeats.
-      - alert: GossiperStageSilent
+      # These three series serve GossiperStageSilent. Keep them in its group, and in this order.
+      - record: stage:gossiper_agents:present
+        expr: max by (job, topic, stage) (sum without (state) (gossiper_agents{state!="gone"}))
+      - record: stage:gossiper_agents:silent
         # At least two machines, and a third of the stage, have stopped their heartbeats without deregistering. The
         # report of a machine that died during a soak stays for a year, so the second line subtracts old reports.
         expr: >
           min by (job, topic, stage) (gossiper_agents{state="gone"})
           - (min by (job, topic, stage) (min_over_time(gossiper_agents{state="gone"}[3h]) and gossiper_agents offset 1h)
-          or 0 * min by (job, topic, stage) (gossiper_agents))
-          >= clamp_min(max by (job, topic, stage) (sum without (state) (gossiper_agents{state!="gone"})) / 2, 2)
+          or 0 * stage:gossiper_agents:present)
+          >= clamp_min(stage:gossiper_agents:present / 2, 2)
+      - record: stage:gossiper_agents:expected
+        # Nodes forget silent machines when their reports expire. So after a minute of silence, this series keeps
+        # the stage's former size, until enough machines are back, or for a day.
+        expr: >
+          (stage:gossiper_agents:expected and last_over_time(stage:gossiper_agents:silent[1d])
+          or max_over_time(stage:gossiper_agents:present[10m])
+          and stage:gossiper_agents:silent and stage:gossiper_agents:silent offset 1m)
+          >= (stage:gossiper_agents:present + clamp_min(stage:gossiper_agents:present / 2, 2)
+          or 0 * stage:gossiper_agents:expected)
+      - alert: GossiperStageSilent
+        # The last line is for a stage of which no report is left.
+        expr: >
+          stage:gossiper_agents:expected - stage:gossiper_agents:present
+          or stage:gossiper_agents:silent
+          or stage:gossiper_agents:expected
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: >-
             {{ $value }} agents of {{ $labels.topic }} have fallen silent, and deploys skip them. If their machines
-            still run, they serve stale files, even after their reports expire and this alert ends.
+            still run, they serve stale files.
       - alert: GossiperAgentLagging
         expr: min by (job, topic, stage) (gossiper_agents{state="lagging"}) > 0
         for: 10m
