@@ -197,7 +197,8 @@ def test_nginx_stays_rid_of_a_harmful_deploy_that_two_good_ones_have_followed(fl
     go_back = f"{EXAMPLE}/upload-commit HEAD~3"
     assert "harmful" in fleet.run(f"cd origin; echo n | {go_back}", code=1)
     assert served("shop") == {"harmful"}
-    assert "gossiperd override nginx" in fleet.run(f"cd origin; echo y | {go_back}")
+    fleet.run("git clone -q -c core.autocrlf=true origin laptop")
+    assert "gossiperd override nginx" in fleet.run(f"cd laptop/conf.d; echo y | {go_back}")
     assert served("shop") == {"good"}
     assert "override" not in fleet.run("gossiperd keys nginx")
 
@@ -231,6 +232,12 @@ def test_a_job_overwrites_a_persons_files_only_on_request(fleet: Fleet) -> None:
         assert f"of nginx:\n  {change.split()[2]}\nThe commit" in fleet.refused_job()
         fleet.job("--overwrite")
         assert fleet.site("web") == "manual"
+
+    fleet.run("gossiperd set nginx /etc/site.conf mistyped")
+    output = fleet.refused_job()
+    assert "/etc/site.conf" in output and "--overwrite" in output
+    fleet.job("--overwrite")
+    assert "/etc" not in fleet.run("gossiperd keys nginx")
 
 
 def test_the_next_job_finishes_for_a_dead_one_unless_a_person_has_gone_back(fleet: Fleet) -> None:
