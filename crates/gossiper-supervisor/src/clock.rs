@@ -31,7 +31,7 @@ const SHORT_WAITS_MAX: u32 = 200;
 pub(crate) struct Deadline {
     pub(crate) at: u64,
     /// Whether the wait is so short that it may end within its moment. For example, Go's runtime
-    /// naps twice for 20 µs before it runs the handler of a line.
+    /// naps for 3 µs before it moves a goroutine to another thread.
     is_nap: bool,
 }
 

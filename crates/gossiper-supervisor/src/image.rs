@@ -28,6 +28,12 @@ pub(crate) struct Image {
     is_linked_dynamically: bool,
     /// Whether the program is written in Go, once a call has needed to know.
     pub(crate) is_go: Option<bool>,
+    /// The thread of Go's runtime that is called sysmon, once it has slept.
+    pub(crate) go_monitor: Option<Pid>,
+    /// The monitor's sleeps since it was last roused.
+    pub(crate) go_rounds: u32,
+    /// Whether the program has installed a handler for SIGSEGV.
+    pub(crate) handles_faults: bool,
     /// The offset in [`MAPPINGS`] of the next mapping.
     mapped: u64,
 }

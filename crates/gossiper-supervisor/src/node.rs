@@ -144,6 +144,9 @@ impl Node {
                 }
                 Stop::Exec => self.prepare_image()?,
                 Stop::Signal(Signal::SIGSEGV) if self.emulate_rdtsc(id)? => {}
+                Stop::Signal(Signal::SIGSEGV) if self.has_lost_fault_handler(id)? => {
+                    return escape("blocks SIGSEGV, and also handles that signal");
+                }
                 Stop::Signal(
                     Signal::SIGSTOP | Signal::SIGTSTP | Signal::SIGTTIN | Signal::SIGTTOU,
                 ) => return escape("is stopped by a signal"),

@@ -65,6 +65,20 @@ impl Threads {
         !self.ready.is_empty()
     }
 
+    pub(crate) fn has_ready_except(&self, id: Pid) -> bool {
+        self.ready.iter().any(|thread| thread.id != id)
+    }
+
+    /// Wakes a thread if it only sleeps.
+    pub(crate) fn end_sleep(&mut self, id: Pid) -> Result<()> {
+        let sleeps = |wait: &Wait| wait.call.thread == id && wait.event == Event::Nothing;
+        if let Some(index) = self.waits.iter().position(sleeps) {
+            self.waits.remove(index).call.answer(0)?;
+            self.push(id);
+        }
+        Ok(())
+    }
+
     pub(crate) fn wait(&mut self, call: Call, event: Event, deadline: Deadline) {
         self.waits.push(Wait { call, event, deadline });
     }

@@ -4,6 +4,7 @@
 //! the waiting thread poll with a timeout of zero, and again whenever a file may have changed.
 
 use std::fs;
+use std::path::Path;
 
 use nix::errno::Errno;
 use nix::libc;
@@ -32,6 +33,7 @@ impl Node {
             }
             Kind::Random => escape("reads /dev/urandom into several buffers"),
             Kind::Input if blocks && may_wait && !self.descriptors.has_input()? => {
+                self.rouse_go_monitor()?;
                 Ok(Outcome::Wait(Event::Input, Deadline::NEVER))
             }
             Kind::Channel if blocks && may_wait => self.read_channel(call),
@@ -120,9 +122,32 @@ impl Node {
     /// Node.js only probes for io_uring, and falls back on epoll. Another program may depend on it.
     pub(super) fn io_uring_setup(&mut self, _: Call) -> Result<Outcome> {
         let program = fs::read_link(format!("/proc/{}/exe", self.tracee.id()))?;
-        match program.ends_with("bin/node") || program.ends_with("bin/nodejs") {
+        match is_node_js(&program) {
             true => Ok(Outcome::Answer(failure(Errno::ENOSYS))),
             false => escape("uses io_uring"),
+        }
+    }
+}
+
+/// Whether a program has a name such as `node`, `nodejs`, or Fedora's `node-24`.
+fn is_node_js(program: &Path) -> bool {
+    let name = program.file_name().unwrap_or_default().to_string_lossy();
+    let name = name.trim_end_matches(|it: char| it.is_ascii_digit() || ".-".contains(it));
+    // gossiper keeps each program that it builds under the name `node`, too.
+    matches!(name, "node" | "nodejs") && !program.ancestors().any(|it| it.ends_with("store/build"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_js_is_known_under_its_versioned_names() {
+        for path in ["/usr/bin/node-24", "/usr/bin/nodejs", "/opt/node22.1", "/opt/node"] {
+            assert!(is_node_js(Path::new(path)), "{path}");
+        }
+        for path in ["/usr/bin/node-rs", "/course/store/build/1f/node"] {
+            assert!(!is_node_js(Path::new(path)), "{path}");
         }
     }
 }

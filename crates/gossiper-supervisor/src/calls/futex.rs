@@ -34,8 +34,9 @@ impl Node {
                 self.await_futex(address, value, third, span)
             }
             // A sender wakes its receiver while it holds the channel's lock. Handing over would only
-            // block the receiver again, and would cost four more stops for each message.
-            libc::FUTEX_WAKE if self.threads.events().any(|it| *it == parked) => {
+            // block the receiver again, and would cost four more stops for each message. Go's locks
+            // for goroutines are fair without any help.
+            libc::FUTEX_WAKE if self.is_go()? || self.threads.events().any(|it| *it == parked) => {
                 Ok(Outcome::Answer(self.wake_futex(address, value.max(1), ANY)? as i64))
             }
             libc::FUTEX_WAKE => self.wake_futex(address, value.max(1), ANY).map(hand_over),

@@ -4,6 +4,7 @@
 mod files;
 mod futex;
 mod process;
+mod signals;
 mod time;
 
 use std::collections::BTreeMap;
@@ -81,6 +82,7 @@ fn handler(number: i64) -> Option<Handler> {
         libc::SYS_getpid => |node, _| Ok(node.ids.answer(node.tracee.id())),
         libc::SYS_gettid => |node, call| Ok(node.ids.answer(call.thread)),
         libc::SYS_kill | libc::SYS_rt_sigqueueinfo => Node::kill,
+        libc::SYS_rt_sigaction => Node::sigaction,
         libc::SYS_tkill | libc::SYS_tgkill => Node::kill_thread,
         libc::SYS_getpgid
         | libc::SYS_setpgid
@@ -147,6 +149,7 @@ fn condition(number: i64) -> Option<std::result::Result<SeccompCondition, Backen
         libc::SYS_epoll_wait | libc::SYS_epoll_pwait => SeccompCondition::new(3, Dword, Ne, 0),
         libc::SYS_fcntl => SeccompCondition::new(1, Dword, Eq, libc::F_SETFL as u64),
         libc::SYS_ioctl => SeccompCondition::new(1, Dword, Eq, u64::from(libc::FIONBIO as u32)),
+        libc::SYS_rt_sigaction => SeccompCondition::new(0, Dword, Eq, libc::SIGSEGV as u64),
         libc::SYS_mmap => SeccompCondition::new(0, Qword, Eq, 0),
         _ => return None,
     })

@@ -1,4 +1,4 @@
-//! The calls about the process itself: its ids, its signals, its CPUs, and the ends of its threads.
+//! The calls about the process itself: its ids, its CPUs, and the ends of its threads.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -40,12 +40,16 @@ impl Ids {
         self.next += 1;
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.of_threads.len()
+    }
+
     pub(super) fn answer(&self, thread: Pid) -> Outcome {
         Outcome::Answer(self.of_threads[&thread].into())
     }
 
     /// The thread that an argument names. The C library also knows the real ids, from `clone`.
-    fn real(&self, argument: u64) -> Option<Pid> {
+    pub(super) fn real(&self, argument: u64) -> Option<Pid> {
         let mut threads = self.of_threads.iter();
         let found = threads
             .find(|&(real, &id)| argument == u64::from(id) || argument == real.as_raw() as u64);
@@ -75,33 +79,11 @@ impl Node {
         }
     }
 
-    /// The kernel gives a signal for the process to the only thread that runs, which is the caller.
-    pub(super) fn kill(&mut self, call: Call) -> Result<Outcome> {
-        match self.ids.real(call.args()[0]) {
-            Some(_) => self.with_real_ids(call),
-            None => escape("sends a signal to another process"),
-        }
-    }
-
-    pub(super) fn kill_thread(&mut self, call: Call) -> Result<Outcome> {
-        let index = usize::from(call.number() == libc::SYS_tgkill);
-        let (target, signal) = (call.args()[index], call.args()[index + 1] as i32);
-        if signal == 0 || self.ids.real(target) == Some(call.thread) {
-            self.with_real_ids(call)
-        } else if signal == libc::SIGURG && self.is_go()? {
-            // Go asks a goroutine to yield. It has also set a flag, which the next function call sees.
-            Ok(Outcome::Answer(0))
-        } else {
-            escape("interrupts one of its threads with a signal")
-        }
-    }
-
-    /// The node sees as many CPUs as in real time: with only one, a task that blocks would stop all of
-    /// tokio. Go replaces a blocked thread, so it sees one CPU. With an idle second CPU, its monitor
-    /// thread would wake up sixty times after each line.
+    /// The node sees as many CPUs as in real time, because programs size their pools by that number. Go
+    /// sees at least two: with one, a handler would wait until the monitor takes the CPU from the reader.
     pub(super) fn sched_getaffinity(&mut self, call: Call) -> Result<Outcome> {
         let [_, length, result, ..] = call.args();
-        let cpus = if self.is_go()? { 1 } else { self.cpus as usize };
+        let cpus = self.cpus.max(if self.is_go()? { 2 } else { 1 }) as usize;
         let mut mask = vec![0_u8; cpus.div_ceil(64) * 8];
         if (length as u32 as usize) < mask.len() {
             return Ok(Outcome::Answer(failure(Errno::EINVAL)));
@@ -111,7 +93,7 @@ impl Node {
         Ok(Outcome::Answer(mask.len() as i64))
     }
 
-    fn is_go(&mut self) -> Result<bool> {
+    pub(super) fn is_go(&mut self) -> Result<bool> {
         if self.image.is_go.is_none() {
             let program = File::open(format!("/proc/{}/exe", self.tracee.id()))?;
             let mut head = Vec::new();
@@ -123,7 +105,7 @@ impl Node {
 
     pub(super) fn exit_thread(&mut self, call: Call) -> Result<Outcome> {
         // The kernel reports the end of the main thread only after all other threads have ended.
-        if call.thread == self.tracee.id() && self.ids.of_threads.len() > 1 {
+        if call.thread == self.tracee.id() && self.ids.count() > 1 {
             return escape("ends its main thread before its other threads");
         }
         self.tracee.finish(call.thread)?;
@@ -134,7 +116,7 @@ impl Node {
 
     /// A wrapper such as `env` may replace itself by the node's program.
     pub(super) fn execve(&mut self, _: Call) -> Result<Outcome> {
-        match self.ids.of_threads.len() {
+        match self.ids.count() {
             1 => Ok(Outcome::Pass),
             _ => escape("starts another program"),
         }

@@ -3,11 +3,17 @@
 use nix::libc;
 
 use super::Outcome;
-use crate::clock::{MICROSECOND, SECOND};
+use crate::clock::{MICROSECOND, MILLISECOND, SECOND};
 use crate::halt::{Result, escape};
 use crate::node::Node;
 use crate::threads::Event;
 use crate::tracee::Call;
+
+/// The first and the longest sleep of Go's monitor thread; see `sysmon` in Go's runtime/proc.go.
+const GO_MONITOR_FIRST: u64 = 20 * MICROSECOND;
+const GO_MONITOR_MAX: u64 = 10 * MILLISECOND;
+/// The monitor takes the CPU from a blocked thread within this many rounds.
+const GO_ROUNDS: u32 = 2;
 
 impl Node {
     pub(super) fn clock_gettime(&mut self, call: Call) -> Result<Outcome> {
@@ -42,7 +48,29 @@ impl Node {
     }
 
     pub(super) fn nanosleep(&mut self, call: Call) -> Result<Outcome> {
-        Ok(self.timespec(call.args()[0])?.map_or(Outcome::Pass, |span| self.sleep(span)))
+        let Some(span) = self.timespec(call.args()[0])? else { return Ok(Outcome::Pass) };
+        if span == GO_MONITOR_FIRST && self.is_go()? {
+            self.image.go_monitor.get_or_insert(call.thread);
+        }
+        if self.image.go_monitor != Some(call.thread) {
+            return Ok(self.sleep(span));
+        }
+        // The monitor would wake up sixty times after each line. Instead, it has a few quick rounds
+        // when it is roused, and then gets its longest sleep.
+        self.image.go_rounds = self.image.go_rounds.saturating_add(1);
+        let span = if self.image.go_rounds > GO_ROUNDS { GO_MONITOR_MAX } else { GO_MONITOR_FIRST };
+        Ok(self.sleep(span))
+    }
+
+    /// A thread is about to wait for stdin. If it hasn't woken another thread, as with `GOMAXPROCS=1`,
+    /// its goroutines can run only after the monitor has taken its CPU away.
+    pub(super) fn rouse_go_monitor(&mut self) -> Result<()> {
+        let Some(monitor) = self.image.go_monitor.filter(|&it| !self.threads.has_ready_except(it))
+        else {
+            return Ok(());
+        };
+        self.image.go_rounds = 0;
+        self.threads.end_sleep(monitor)
     }
 
     pub(super) fn clock_nanosleep(&mut self, call: Call) -> Result<Outcome> {

@@ -8,7 +8,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use proptest::prelude::*;
 
-use super::{GOSSIPER, runtimes, text};
+use super::{GOSSIPER, SOURCES, runtimes, text};
 use crate::skip;
 
 const EPOCH: u64 = 1_800_000_000_000_000_000;
@@ -108,12 +108,43 @@ fn what_the_supervisor_cannot_control_is_an_escape() {
         ("socket", "escape uses a socket"),
         ("alarm", "escape sets a timer in the kernel"),
         ("await-signal", "escape waits for a signal"),
+        ("signal-other-thread", "escape interrupts one of its threads"),
         ("stop", "escape is stopped by a signal"),
         ("own-status", "escape uses its process id in the name of a file"),
         ("poll-forever", "busy polls in a busy loop"),
     ] {
         let text = text(&supervise(&[&runtimes, behavior], 1, ""));
         assert!(text.contains(&format!("\0gossiper:{report}")), "{behavior}: {text}");
+    }
+}
+
+/// Compiles a file of `fixture/runtimes`, and returns the path of the program.
+fn compile(compiler: &[&str], source: &str, name: &str) -> String {
+    let program = format!("{}/{name}", env!("CARGO_TARGET_TMPDIR"));
+    let output = run(&[compiler, &["-o", &program, &format!("{SOURCES}/{source}")]].concat(), "");
+    assert!(output.status.success(), "{}", text(&output));
+    program
+}
+
+#[test]
+fn a_handler_that_the_supervisor_has_cost_the_node_is_an_escape() {
+    let Some(_) = runtimes().filter(|_| skip::has_programs(&["cc"])) else { return };
+    let program = compile(&["cc"], "lost_handler.c", "lost-handler");
+    assert!(run(&[&program], "").status.success());
+    let text = text(&supervise(&[&program], 1, ""));
+    assert!(text.contains("escape blocks SIGSEGV"), "{text}");
+}
+
+#[test]
+fn a_go_handler_starts_at_once_beside_a_fast_ticker() {
+    let Some(_) = runtimes().filter(|_| skip::has_programs(&["go"])) else { return };
+    let program = compile(&["go", "build"], "ticker/main.go", "go-ticker");
+    // Stdin stays open, so that the reader blocks again after its line.
+    let turn = format!("1 {EPOCH}\n{} 0 0 0 1502500000 2\nx\n", u64::MAX);
+    for cpus in ["GOMAXPROCS=", "GOMAXPROCS=1", "GOMAXPROCS=16"] {
+        let text = text(&run(&["env", cpus, GOSSIPER, "supervise", &program], &turn));
+        let microseconds = text.lines().find_map(|line| line.parse::<u64>().ok());
+        assert!(microseconds.is_some_and(|it| it < 300), "{cpus}: {microseconds:?}");
     }
 }
 

@@ -8,6 +8,7 @@ use std::process::{Command, Output};
 use crate::fixture_path::fixture_path;
 use crate::skip;
 
+const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixture/runtimes");
 const GOSSIPER: &str = env!("CARGO_BIN_EXE_gossiper");
 
 /// The path of the program `runtimes`. Skips the test if the system forbids tracing.

@@ -4,14 +4,13 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use super::{GOSSIPER, runtimes, text};
+use super::{GOSSIPER, SOURCES, runtimes, text};
 use crate::rust_examples::{program, share_dependencies};
 use crate::skip;
 
 /// The calls of Docker's default profile that a tracer or a runtime might miss.
 const DOCKER_DENIES: &str =
     "personality,pidfd_getfd,process_vm_readv,process_vm_writev,io_uring_setup";
-const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixture/runtimes");
 
 fn run(folder: &Path, command: &[&str], flags: &str) -> (Option<i32>, String) {
     let mut process = Command::new(command[0]);
