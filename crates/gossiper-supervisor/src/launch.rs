@@ -30,7 +30,9 @@ pub fn supervise(starter: io::Result<Command>) -> ExitCode {
     std::panic::set_hook(Box::new(|panic| {
         host::report(&format!("escape has met a bug in gossiper's supervisor ({panic})"));
     }));
-    let Err(halt) = starter.map_err(Halt::from).and_then(run);
+    // A compiler's errors can be longer than a report may be, and a start in real time shows them.
+    let unbuilt = |_| Halt::Escape("can't be built or found any more".to_owned());
+    let Err(halt) = starter.map_err(unbuilt).and_then(run);
     match halt {
         Halt::Exited(code) => return code.into(),
         Halt::Killed(signal) => die_of(signal),

@@ -76,6 +76,11 @@ impl Timekeeper {
         if self.rehearsed.borrow().is_some() { Clock::Virtual } else { Clock::Real }
     }
 
+    /// Whether the last call of [`Self::play`] has used the supervisor.
+    pub(super) fn is_supervised(&self) -> bool {
+        self.rehearsed.borrow().as_ref().is_some_and(Program::is_supervised)
+    }
+
     /// Calls `play` with the program. If the program escapes from virtual time, `say` gets one line
     /// about that, and `play` and all later calls get the program in real time.
     ///

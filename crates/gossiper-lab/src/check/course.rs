@@ -338,7 +338,14 @@ fn spread(path: &Path, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error>
         .nodes
         .play(say, |program| basic::judge(program, check.options, has_topology, &command))?;
     log.crash(path, traceback.as_ref())?;
-    Ok(log.add(path, ANY_NODE, basic::criterion(), &outcome)?)
+    log.add(path, ANY_NODE, basic::criterion(), &outcome)?;
+    if outcome.error().is_none() && check.nodes.is_supervised() {
+        log.remark(
+            path,
+            "The three nodes ran in virtual time; --real-time also tries races between threads",
+        )?;
+    }
+    Ok(())
 }
 
 fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {

@@ -91,7 +91,14 @@ impl Program {
         let may_supervise = self.may_supervise && !self.has_races;
         let launcher = (clock != Clock::Real)
             .then(|| Launcher::of(&self.command, self.folder(), may_supervise));
-        Ok(Self { clock, launcher: launcher.transpose()?, ..self.clone() })
+        let launcher = launcher.transpose().map_err(|why| match why == Escape::foreign() {
+            true if self.has_races => Escape::new("isn't a Python file, which --races needs"),
+            true if clock == Clock::Paced => {
+                Escape::new("isn't a Python file, which `play` needs for virtual time")
+            }
+            _ => why,
+        })?;
+        Ok(Self { clock, launcher, ..self.clone() })
     }
 
     /// Sets whether [`Self::with_clock`] also accepts other languages, where the system has a supervisor.

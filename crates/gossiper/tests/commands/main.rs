@@ -16,4 +16,7 @@ mod simulate;
 mod skip;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod supervisor;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[path = "../tracing/mod.rs"]
+mod tracing;
 mod verdicts;

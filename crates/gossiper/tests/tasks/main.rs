@@ -32,6 +32,9 @@ mod start_page;
 mod starter;
 mod supervised;
 mod timers;
+#[cfg(unix)]
+#[path = "../tracing/mod.rs"]
+mod tracing;
 mod verdicts;
 
 use std::io::Write as _;

@@ -50,7 +50,7 @@ fn a_copy_of_the_package_builds_anywhere_and_passes_the_four_tasks() {
         let output = share_dependencies(&mut command).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(output.status.success(), "{text}");
-        let has_supervisor = cfg!(all(target_os = "linux", target_arch = "x86_64"));
+        let has_supervisor = super::tracing::is_possible();
         assert_eq!(text.contains("--real-time also tries races"), has_supervisor, "{text}");
     });
 }

@@ -43,6 +43,9 @@ fn assert_clock(text: &str, clock: &str) {
 
 #[test]
 fn only_cargo_gets_virtual_time_by_default_and_a_saved_run_keeps_its_clock() {
+    if !super::tracing::is_possible() {
+        return super::skip::for_lack_of("the permission to trace a child");
+    }
     let (folder, source) = wrong_solution("pushes-back", "");
     assert_clock(&failure(&folder, &[], &format!("check {source} {QUICK}")), "virtual");
     fs::copy(super::rust_examples::program("pushes-back"), folder.0.join("built")).unwrap();
@@ -60,6 +63,9 @@ fn only_cargo_gets_virtual_time_by_default_and_a_saved_run_keeps_its_clock() {
 
 #[test]
 fn check_says_once_why_it_falls_back_on_real_time() {
+    if !super::tracing::is_possible() {
+        return super::skip::for_lack_of("the permission to trace a child");
+    }
     let start = r#"std::process::Command::new("true").status().unwrap();"#;
     let (folder, source) = wrong_solution("starts-a-process", start);
     let runtimes = Path::new(GOSSIPER).with_file_name("examples/runtimes");

@@ -85,7 +85,10 @@ pub(in crate::check) fn judge(
     let Some(breach) = found else {
         let outcome = match between_nodes(&run.trace).find(|it| it.from == it.to) {
             Some(it) => Outcome::not_reached(&format!("{} sends a message to itself", it.from)),
-            None => Outcome::Pass { took: started.elapsed() },
+            None => match run.holdup.as_ref().filter(|_| program.is_supervised()) {
+                Some(holdup) => explain::holdup(SENTENCE, holdup).into(),
+                None => Outcome::Pass { took: started.elapsed() },
+            },
         };
         return Ok((outcome, run.traceback.as_ref().map(explain::traceback)));
     };

@@ -4,7 +4,7 @@
 //! The node's answers show its place in the input.
 
 use super::message::{Message, Moment, Node};
-use super::trace::Trace;
+use super::trace::{TICK, Trace};
 use super::violation::{Lead, Untraced, Violation};
 use crate::check::diagnostic::body::{NAME_CHARS_MAX, clip};
 
@@ -23,6 +23,8 @@ pub(super) struct Progress<'a> {
     unconfirmed: Vec<&'a Message>,
     /// The input before that request, unless a barrier lies between them. Without a request, the last input.
     previous: Option<&'a Message>,
+    /// Whether that input is at least a tick old, and the node has answered a barrier since.
+    is_previous_done: bool,
 }
 
 impl<'a> Progress<'a> {
@@ -42,6 +44,9 @@ impl<'a> Progress<'a> {
         Self {
             trace,
             node,
+            is_previous_done: earlier
+                .last()
+                .is_some_and(|it| it.delivered < barrier && it.arrived().at + TICK <= now.at),
             answered,
             ignored: open.map(|it| inputs[it]),
             unconfirmed: unconfirmed.take(UNCONFIRMED_MAX).collect(),
@@ -51,7 +56,8 @@ impl<'a> Progress<'a> {
 
     /// The inputs that the node may have been handling. A handler may act before or after its answer.
     pub(super) fn current(&self) -> impl Iterator<Item = &'a Message> + use<'a> {
-        [self.unconfirmed.first().copied(), self.previous, self.ignored].into_iter().flatten()
+        let previous = self.previous.filter(|_| !self.is_previous_done);
+        [self.unconfirmed.first().copied(), previous, self.ignored].into_iter().flatten()
     }
 
     /// The node has stopped here. `read` is the moment of a barrier that still awaits the node's answer.

@@ -174,7 +174,11 @@ fn warning(subject: &Subject<'_>, evidence: &Evidence) -> Option<Diagnostic> {
     let crash = evidence.traceback.as_ref().filter(|it| is_own_crash(&it.1) && !has_failed);
     let mut warning = match crash {
         Some(crash) => Diagnostic { rule: rule.to_owned(), ..explain::traceback(crash) },
-        None => explain::holdup(rule, evidence.holdup.as_ref()?),
+        None => match evidence.holdup.as_ref()? {
+            // The wait may be harmless, so even --strict doesn't fail the node for it.
+            holdup if holdup.lines.is_none() => return Some(explain::holdup(rule, holdup)),
+            holdup => explain::holdup(rule, holdup),
+        },
     };
     warning.severity = if subject.is_strict { Severity::Error } else { Severity::Warning };
     warning.hint("Only --strict makes this a failure.", Some("--strict"));

@@ -192,6 +192,7 @@ pub(super) struct Holdup {
     /// The type of the request.
     pub(super) kind: String,
     pub(super) waited: Duration,
-    /// The line that has slept, and the line that has waited for the lock.
-    pub(super) lines: [SourceLine; 2],
+    /// The line that has slept, and the line that has waited for the lock. Under the supervisor, only
+    /// the wait is known, and it may have another cause.
+    pub(super) lines: Option<[SourceLine; 2]>,
 }

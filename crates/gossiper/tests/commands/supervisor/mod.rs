@@ -3,7 +3,7 @@
 mod calls;
 mod runs;
 
-use std::process::{Command, Output};
+use std::process::Output;
 
 use crate::fixture_path::fixture_path;
 use crate::skip;
@@ -14,8 +14,7 @@ const GOSSIPER: &str = env!("CARGO_BIN_EXE_gossiper");
 /// The path of the program `runtimes`. Skips the test if the system forbids tracing.
 #[track_caller]
 fn runtimes() -> Option<String> {
-    let probe = Command::new(GOSSIPER).args(["supervise", "true"]).output().unwrap();
-    if text(&probe).contains("Operation not permitted") {
+    if !crate::tracing::is_possible() {
         skip::for_lack_of("the permission to trace a child");
         return None;
     }

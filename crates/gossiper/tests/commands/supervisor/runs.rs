@@ -63,6 +63,18 @@ fn a_seed_repeats_with_node_js() {
 }
 
 #[test]
+fn a_pass_names_races_and_warns_of_a_timer_that_sleeps_with_its_lock() {
+    let Some(runtimes) = runtimes() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    for (argument, warns) in [("tokio", false), ("tokio-with-lock", true)] {
+        let command = [GOSSIPER, "check", &runtimes, argument, "--filter", "any node"];
+        let (code, text) = run(folder.path(), &command, "--virtual --strict");
+        assert!(code == Some(0) && text.contains("--real-time also tries races"), "{text}");
+        assert_eq!(text.contains("release the lock"), warns, "{text}");
+    }
+}
+
+#[test]
 fn compare_takes_a_compiled_program() {
     let Some(_) = runtimes() else { return };
     let (folder, node) = (tempfile::tempdir().unwrap(), program("fanout"));
@@ -81,8 +93,11 @@ fn virtual_refuses_with_the_reason_and_gives_no_verdict() {
         (&[runtimes, "deny", "seccomp", GOSSIPER, "test", runtimes, "tokio"], untraceable),
         (&[GOSSIPER, "test", runtimes, "compute-forever"], "computes for 2 s without waiting"),
         (&[GOSSIPER, "compare", &format!("'{runtimes}' socket")], "uses a socket"),
-        (&[GOSSIPER, "test", runtimes, "tokio", "--races"], "isn't a Python file"),
-        (&[GOSSIPER, "play", runtimes, "tokio"], "isn't a Python file"),
+        (
+            &[GOSSIPER, "test", runtimes, "tokio", "--races"],
+            "isn't a Python file, which --races needs",
+        ),
+        (&[GOSSIPER, "play", runtimes, "tokio"], "isn't a Python file, which `play` needs"),
     ] {
         let (code, text) = run(folder.path(), command, "--virtual");
         assert!(code == Some(254) && text.contains(reason), "{command:?}: {text}");

@@ -39,7 +39,7 @@ impl Context {
                 Lead::LastOutput(node) => it.decisive.extend(current(trace, node, end)),
                 Lead::Timer(node, _) | Lead::LastInput(node) => {
                     let last = to_peers(trace, node).rfind(|it| it.sent <= end);
-                    it.optional.extend(last.map(|it| it.id));
+                    it.optional.extend(last.into_iter().flat_map(|it| last_round(trace, node, it)));
                     // A round that a request has caused must not look like the work of the timer.
                     let round = last.filter(|_| matches!(lead, Lead::Timer(..)));
                     it.optional.extend(round.into_iter().flat_map(|it| occasion(trace, it)));
@@ -67,6 +67,17 @@ fn occasion(trace: &Trace, message: &Message) -> Vec<Id> {
         None if message.link().is_none() && message.kind() == "read_ok" => Vec::new(),
         None => current(trace, node, message.sent),
     }
+}
+
+/// A message, and the copies that other peers have got just before. One copy alone would look like a mistake.
+fn last_round(trace: &Trace, node: Node, last: &Message) -> Vec<Id> {
+    let is_copy = |it: &&Message| {
+        it.to != last.to
+            && (it.sent.beat, it.kind(), &it.values) == (last.sent.beat, last.kind(), &last.values)
+    };
+    let earlier = to_peers(trace, node).rev().skip_while(|it| it.id >= last.id);
+    let round = [last].into_iter().chain(earlier.take_while(is_copy));
+    round.take(REACTIONS_MAX).map(|it| it.id).collect()
 }
 
 fn current(trace: &Trace, node: Node, at: Moment) -> Vec<Id> {

@@ -127,7 +127,14 @@ fn fill_screen(it: &mut Diagnostic, story: &Story<'_>) {
     let mut context = Context::of(trace, breach);
     let log = stderr(trace, breach).filter(|(_, traceback, _)| traceback.is_none());
     let moments: Vec<_> = story.alone(&context).iter().map(|it| it.0).collect();
-    let mut places = log.map(|(.., lines)| log::nearest(lines, &moments)).unwrap_or_default();
+    let choose = |(node, _, lines)| {
+        log::nearest(lines, &moments, |at| log::follows_hidden_input(trace, node, at, &moments))
+    };
+    let mut places = log.map(choose).unwrap_or_default();
+    if !places.is_empty() {
+        it.background
+            .push("Within one millisecond, the order of logs and messages is unknown.".to_owned());
+    }
     loop {
         let mut rows = story.alone(&context);
         if let Some((node, _, lines)) = log {
@@ -158,7 +165,21 @@ pub(super) fn traceback((node, traceback): &(Node, Traceback)) -> Diagnostic {
 
 /// Describes a thread that sleeps with a lock. Virtual time can't show its full harm.
 pub(super) fn holdup(rule: &str, Holdup { node, kind, waited, lines }: &Holdup) -> Diagnostic {
-    let ([sleeper, waiter], waited) = (lines.each_ref().map(|it| it.number), waited.as_millis());
+    let harm = "In real time, a thread that takes its lock again at once can keep requests waiting for minutes.";
+    let waited = waited.as_millis();
+    let Some(lines) = lines else {
+        let reason = format!(
+            "a `{kind}` to {node} has waited {waited} ms, although computing takes no virtual time"
+        );
+        let advice = "If a thread sleeps while it holds a lock, release the lock first. Check with --real-time too.";
+        return Diagnostic {
+            severity: Severity::Warning,
+            details: vec![harm.to_owned(), advice.to_owned()],
+            topic: Topic::Timer,
+            ..Diagnostic::new(rule, &reason)
+        };
+    };
+    let [sleeper, waiter] = lines.each_ref().map(|it| it.number);
     let reason = format!(
         "line {sleeper} sleeps while its thread holds a lock, and a `{kind}` to {node} has waited \
          {waited} ms for that lock at line {waiter}; release the lock before the sleep"
@@ -169,7 +190,6 @@ pub(super) fn holdup(rule: &str, Holdup { node, kind, waited, lines }: &Holdup) 
             vec![Line { number, text, state, fact: None, follows_gap: false, continues: false }];
         Excerpt { file: cut(file, 160), title: title.to_owned(), lines, values: Vec::new() }
     };
-    let harm = "In real time, a thread that takes its lock again at once can keep requests waiting for minutes.";
     Diagnostic {
         excerpts: lines.iter().zip(["a thread sleeps", "a request waits"]).map(excerpt).collect(),
         details: vec![harm.to_owned()],

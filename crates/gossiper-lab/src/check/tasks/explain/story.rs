@@ -154,16 +154,9 @@ impl<'a> Story<'a> {
         let at = Some(moment.at.as_millis() as u64);
         let event = match what {
             Untraced::Printed(line) => self.printed(at, *node, line),
-            Untraced::Read => Event::Message {
-                at,
-                from: End::Client(1).to_string(),
-                to: node.to_string(),
-                kind: "read".to_owned(),
-                fields: String::new(),
-                fate: Some("no answer".to_owned()),
-                place: Place::default(),
-                is_wrong: false,
-            },
+            Untraced::Read => {
+                Event::Fault { at, text: format!("From here on, {node} answers nothing.") }
+            }
         };
         Some((*moment, event))
     }

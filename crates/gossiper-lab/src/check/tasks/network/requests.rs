@@ -23,15 +23,25 @@ const STARVED_FACTOR: u32 = 30;
 const LONG_WAIT: Duration = Duration::from_millis(250);
 /// A shorter delay of a request isn't worth a warning.
 const HOLDUP_MIN: Duration = Duration::from_millis(5);
+/// The same if the cause is unknown. A node may well sleep for less between two looks at its input.
+const UNEXPLAINED_HOLDUP_MIN: Duration = Duration::from_millis(40);
 
 impl Network<'_> {
     /// Notes whether an answer has had to wait for a sleeping thread. `None` is the `read` of a barrier.
     pub(super) fn on_answered(&mut self, node: Node, request: Option<Id>) {
         let now = self.host.now();
-        let Some(lines) = self.host.observations(place(node)).holdup(now) else { return };
+        let lines = self.host.observations(place(node)).holdup(now);
+        let least = match lines {
+            Some(_) => HOLDUP_MIN,
+            // Computing takes no virtual time, and a `read` needn't wait for a peer.
+            None if request.is_none() && self.subject.program.is_supervised() => {
+                UNEXPLAINED_HOLDUP_MIN
+            }
+            None => return,
+        };
         let request = request.map(|it| &self.trace[it]);
         let asked = request.map(|it| it.sent).or(self.asked);
-        if let Some(waited) = asked.map(|it| self.now() - it.at).filter(|&it| it >= HOLDUP_MIN) {
+        if let Some(waited) = asked.map(|it| self.now() - it.at).filter(|&it| it >= least) {
             let kind = request.map_or("read", |it| it.kind()).to_owned();
             self.holdup.get_or_insert(Holdup { node, kind, waited, lines });
         }
