@@ -34,7 +34,7 @@ struct Package {
 
 impl Package {
     fn in_folder(folder: &Path) -> Self {
-        let mut package = Self::default();
+        let (mut package, mut tagged) = (Self::default(), Vec::new());
         let is_source = |file: &PathBuf| {
             let name = file.to_string_lossy();
             name.ends_with(".go") && !name.ends_with("_test.go") && file.is_file()
@@ -44,9 +44,18 @@ impl Package {
             let has =
                 |start| text.trim_start_matches('\u{feff}').lines().any(|it| it.starts_with(start));
             if has("package main") && !has("//go:build ignore") {
-                package.mains.extend(has("func main(").then(|| file.clone()));
+                if has("func main(") {
+                    let mains = if has("//go:build ") { &mut tagged } else { &mut package.mains };
+                    mains.push(file.clone());
+                }
                 package.files.push(file);
             }
+        }
+        // Beside the package's own `func main`, a program with a build tag is a separate tool.
+        if package.mains.is_empty() {
+            package.mains = tagged;
+        } else {
+            package.files.retain(|it| !tagged.contains(it));
         }
         package
     }
@@ -94,16 +103,30 @@ impl<'a> Go<'a> {
     fn compile(&self, binary: &Path) -> Result<(), String> {
         let mut go = Command::new(Language::Go.tool(self.named)?);
         let folder = self.program()?;
-        go.current_dir(&folder).args(["build", "-o"]).arg(binary);
+        // Go would fail if Git refuses the repository, as Git does for another owner in a container.
+        go.current_dir(&folder).args(["build", "-buildvcs=false", "-o"]).arg(binary);
         if !is_in_module(&folder) {
             let files = Package::in_folder(&folder).files;
-            go.args(files.iter().filter_map(|it| Some(Path::new(".").join(it.file_name()?))));
+            let ignored = self.ignored_files(&folder)?;
+            let names = files.iter().filter_map(|it| it.file_name());
+            let names = names.filter(|&name| !ignored.lines().any(|it| name == it));
+            go.args(names.map(|it| Path::new(".").join(it)));
         }
         let Err(error) = build::compile(&mut go, self.named, self.named) else { return Ok(()) };
         // The named file may be a whole program, beside drafts that don't compile with it.
         let alone = build::command(self.named, true).ok();
         let copied = alone.and_then(|alone| fs::copy(alone.get_program(), binary).ok());
         copied.map(drop).ok_or_else(|| format!("cannot build {}: {error}", self.named.display()))
+    }
+
+    /// A line for each file that its constraints exclude, such as `clock_windows.go` on Linux. Go
+    /// disregards the constraints of files that its command line names.
+    fn ignored_files(&self, folder: &Path) -> Result<String, String> {
+        let mut go = Command::new(Language::Go.tool(self.named)?);
+        go.args(["list", "-e", "-buildvcs=false", "-f", r#"{{join .IgnoredGoFiles "\n"}}"#]);
+        let output = go.current_dir(folder).env("GO111MODULE", "off").output();
+        // If Go doesn't start, the build reports why.
+        Ok(output.map(|it| String::from_utf8_lossy(&it.stdout).into_owned()).unwrap_or_default())
     }
 
     /// The folder of the only program.

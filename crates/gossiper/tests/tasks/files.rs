@@ -130,7 +130,11 @@ fn a_go_package_runs_from_its_folder_or_from_one_of_its_files() {
     for package in ["module/cmd/a", "bare"] {
         folder.write(&format!("{package}/main.go"), "package main\nfunc main() { serve() }\n");
         folder.write(&format!("{package}/serve.go"), &whole.replace("main()", "serve()"));
+        folder.write(&format!("{package}/serve_plan9.go"), "package main\nfunc serve() {}\n");
+        let tool = "//go:build tools\n\npackage main\nfunc main() {}\n";
+        folder.write(&format!("{package}/generate.go"), tool);
     }
+    folder.write("module/.git/HEAD", "Git refuses this repository.");
     for file in ["singles/a.go", "singles/b.go", "drafts/a.go"] {
         folder.write(file, whole);
     }
