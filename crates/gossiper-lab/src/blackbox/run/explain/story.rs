@@ -1,11 +1,14 @@
 //! The material for a [`Diagnostic`], and the choice of what a small screen leaves out.
 
 use super::traffic::Time;
+use crate::check::diagnostic::body::clip;
 use crate::check::diagnostic::{Diagnostic, Event};
 
 /// The width of the screen, and the indentation of a failure on it.
 const COLUMNS: usize = 100;
 const INDENT: &str = "  ";
+/// The columns that a message's time and its two names leave for its type, fields, and remark.
+const MESSAGE_COLUMNS: usize = 71;
 
 /// How much a reader needs a row.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -42,6 +45,7 @@ impl Story {
             comparison: self.table.clone(),
             ..Diagnostic::default()
         };
+        narrow(&mut diagnostic.events);
         if !self.events.is_empty() && !self.table.is_empty() {
             diagnostic.comparison.insert(0, String::new());
         }
@@ -95,6 +99,20 @@ impl Story {
             }
         }
         is_long
+    }
+}
+
+/// Shortens the fields of all messages if a long type widens the table.
+fn narrow(events: &mut [Event]) {
+    let width = |event: &Event| match event {
+        Event::Message { kind, .. } => kind.chars().count(),
+        _ => 0,
+    };
+    let room = MESSAGE_COLUMNS.saturating_sub(events.iter().map(width).max().unwrap_or(0));
+    for event in events {
+        if let Event::Message { fields, fate, .. } = event {
+            *fields = clip(fields, room.saturating_sub(fate.as_ref().map_or(0, String::len)));
+        }
     }
 }
 
