@@ -57,7 +57,7 @@ impl Watch {
             let (since, before) = std::mem::replace(&mut self.samples[self.turn], (now, waited));
             let mut length = waited.saturating_sub(before);
             // A launcher such as pyenv starts through short-lived children, whose waits the system
-            // forgets. So a node that is still busy starting has waited whenever it didn't run itself.
+            // forgets. So a node that is still busy starting has waited whenever no child ran.
             if was_setting_up && let Some((cpu, is_busy)) = host.activity(self.turn) {
                 let used = cpu.saturating_sub(std::mem::replace(&mut self.cpu[self.turn], cpu));
                 if is_busy {

@@ -4,6 +4,7 @@
 //! way. Each needs stalls at the time when it happened. If a single failure remains unexplained, the
 //! run stays invalid.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -21,8 +22,6 @@ use crate::verdict::{Fate, Judgement, Terms, Verdict, judge_excusing};
 const SILENCE_SHARE: f64 = 0.75;
 /// Stalls explain missing values if they fill this share of the recovery.
 const RECOVERY_SHARE: f64 = 0.25;
-/// From this share on, the nodes had no chance to show whether they still send a value.
-const FROZEN_SHARE: f64 = 0.95;
 /// With a shorter recovery, the end of the main phase counts as a part of the recovery.
 const RECOVERY_MIN: Duration = Duration::from_secs(1);
 
@@ -123,12 +122,23 @@ impl Run {
         let missing = evidence.spreads.iter().filter(is_missing).map(|it| it.value).chain(lost);
         let is_explained = evidence.dropped.is_empty()
             && evidence.gaps.gone.is_none()
-            && self.are_on_their_way(missing);
+            && (self.has_missed_final_reads(evidence) || self.are_on_their_way(missing));
         is_explained.then(|| self.excuse_text("the missing values"))
     }
 
+    /// Whether stalls made final reads time out, and no other node lacks a value. The values that were on
+    /// their way during the last successful read then only seem to be lost.
+    fn has_missed_final_reads(&self, evidence: &Evidence<'_>) -> bool {
+        let Some(start) = self.phases.last_reads else { return false };
+        let waits = self.machine.timeouts.iter().filter(|it| it.1.start >= start);
+        let unread: BTreeSet<usize> =
+            waits.filter(|it| self.machine.explains(it)).map(|it| it.0).collect();
+        !unread.is_empty() && evidence.gaps.nodes.iter().all(|it| unread.contains(&it.0))
+    }
+
     /// Whether the recovery has stalled, and the nodes have given up on none of these values. Nodes have
-    /// given up if they could run for half as long as the recovery without sending the value.
+    /// given up if they could run for half as long as the recovery without sending the value. Nodes that
+    /// back off get twice their longest pause, if that is more.
     fn are_on_their_way(&self, mut values: impl Iterator<Item = u32>) -> bool {
         let (Some(main), Some(end)) = (self.phases.main, self.phases.last_reads) else {
             return false;
@@ -138,10 +148,10 @@ impl Run {
         let start = Instant::START + (end - Instant::START).saturating_sub(length);
         let share = stalls.of_any(&(start..end)).div_duration_f64(length);
         let is_sent = |value| {
-            let sent = if self.flow.knows(value) { sends.last(value) } else { sends.last_message };
-            let since = end.min(main + (sent - Instant::START));
-            end - since < length / 2 + stalls.of_any(&(since..end))
+            let tries = if self.flow.knows(value) { sends.of_value(value) } else { sends.all };
+            let since = end.min(main + (tries.last.unwrap_or_default() - Instant::START));
+            end - since < (length / 2).max(2 * tries.longest_pause) + stalls.of_any(&(since..end))
         };
-        share >= FROZEN_SHARE || share >= RECOVERY_SHARE && values.all(is_sent)
+        share >= RECOVERY_SHARE && values.all(is_sent)
     }
 }

@@ -59,6 +59,9 @@ const REACTION: Duration = Duration::from_millis(5);
 /// The number of trials in a row in which probes made nodes contact their peers, after which the
 /// probes stop. More would cause too many messages; a single one may have coincided with a timer.
 const DRIVEN_MAX: u32 = 3;
+/// The same number for trials in which the contact came late, and before the first answer. On a busy
+/// machine, such a node has usually not read the probes yet, and is finishing earlier work.
+const SUSPECTED_MAX: u32 = 12;
 /// Messages per node that are searched for a value, and their bytes. Beyond that, the oldest are
 /// forgotten.
 const HANDED_MAX: usize = 4096;
@@ -120,7 +123,9 @@ struct Trial {
     open: u32,
     /// Whether the node has contacted a peer.
     has_contacted: bool,
-    /// Whether nothing but the probes can have caused it.
+    /// Whether only the probes or earlier work can have caused the contact.
+    is_suspected: bool,
+    /// Whether earlier work is an unlikely cause, too.
     is_driven: bool,
     /// Whether it also contacted its peers shortly before, although it had received nothing.
     has_timer: bool,
@@ -134,6 +139,7 @@ pub(super) struct Probes {
     trial: Option<Trial>,
     /// The number of trials in a row in which probes made a node contact its peers.
     driven: u32,
+    suspected: u32,
     /// Whether a value has come with one of several messages, none of which contains its number.
     has_guessed: bool,
     /// Whether a node has listed a value that no message to that node has named.
@@ -168,6 +174,7 @@ impl Probes {
             is_on,
             trial: None,
             driven: 0,
+            suspected: 0,
             has_guessed: false,
             is_opaque: false,
             influence: Influence::default(),
@@ -193,7 +200,7 @@ impl Probes {
 
     /// Whether the probes have stopped because they make nodes contact their peers.
     pub(super) fn is_stopped(&self) -> bool {
-        self.driven == DRIVEN_MAX
+        self.driven == DRIVEN_MAX || self.suspected == SUSPECTED_MAX
     }
 
     pub(super) fn on_phase(&mut self, phase: Phase) {
@@ -262,7 +269,10 @@ impl Probes {
         if let Some(trial) = self.trial.as_mut().filter(|trial| trial.node == node) {
             trial.has_contacted = true;
             // A line that it has received since then may be the reason.
-            trial.is_driven |= !trial.has_timer && self.nodes[node].given_at < trial.asked_at;
+            if !trial.has_timer && self.nodes[node].given_at < trial.asked_at {
+                trial.is_suspected = true;
+                trial.is_driven |= trial.open == 1 || at <= trial.asked_at + REACTION;
+            }
         }
     }
 
@@ -328,6 +338,7 @@ impl Probes {
                 asked_at: now,
                 open: times,
                 has_contacted: false,
+                is_suspected: false,
                 is_driven: false,
                 has_timer: disturbed_at + REACTION < probed.contacted_at,
             });
@@ -353,10 +364,11 @@ impl Probes {
         if trial.open > 0 {
             return;
         }
-        if trial.is_driven {
-            self.driven += 1;
+        if trial.is_suspected {
+            self.suspected += 1;
+            self.driven += u32::from(trial.is_driven);
         } else if trial.has_timer || !trial.has_contacted {
-            self.driven = 0;
+            (self.driven, self.suspected) = (0, 0);
             self.nodes[node].is_tried = is_telling && !trial.has_contacted;
         }
         self.trial = None;

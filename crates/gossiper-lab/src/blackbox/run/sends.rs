@@ -24,15 +24,30 @@ pub(super) struct Second {
     pub(super) retries: u64,
 }
 
+/// The times at which any node has sent certain messages.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Tries {
+    pub(super) last: Option<Instant>,
+    pub(super) longest_pause: Duration,
+}
+
+impl Tries {
+    pub(super) fn add(&mut self, at: Instant) {
+        let last = self.last.unwrap_or(at);
+        self.longest_pause = self.longest_pause.max(at.max(last) - last);
+        self.last = Some(at.max(last));
+    }
+}
+
 /// All times count from the start of the main phase.
 #[derive(Debug, Default)]
 pub(super) struct Sends {
     pub(super) seconds: Vec<Second>,
     first: HashMap<(usize, u32), Instant>,
-    /// When any node last sent value v, at index v.
-    last: Vec<Instant>,
-    /// When any node last sent any message to a peer.
-    pub(super) last_message: Instant,
+    /// The messages with value v, at index v.
+    values: Vec<Tries>,
+    /// All messages between nodes.
+    pub(super) all: Tries,
 }
 
 impl Sends {
@@ -59,14 +74,12 @@ impl Sends {
     /// A message with these values was in the network at this time.
     pub(super) fn on_under_way(&mut self, values: &[u32], at: Instant) {
         for &value in values {
-            let last = slot(&mut self.last, value as usize);
-            *last = at.max(*last);
+            slot(&mut self.values, value as usize).add(at);
         }
     }
 
-    /// When any node last sent this value.
-    pub(super) fn last(&self, value: u32) -> Instant {
-        self.last.get(value as usize).copied().unwrap_or_default()
+    pub(super) fn of_value(&self, value: u32) -> Tries {
+        self.values.get(value as usize).copied().unwrap_or_default()
     }
 }
 

@@ -54,7 +54,7 @@ impl Run {
             }
             Address::Node(dest) => {
                 self.probes.on_contact(node, now);
-                self.machine.sends.last_message = self.since_start(now);
+                self.machine.sends.all.add(self.since_start(now));
                 if !is_reply {
                     self.probes.on_initiative(node, now);
                     self.on_initiative(node, kind);

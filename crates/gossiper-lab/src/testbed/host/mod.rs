@@ -330,10 +330,10 @@ impl Host {
         node.and_then(|node| os::usage(node.child.id())).map_or(Duration::ZERO, |it| it.starved)
     }
 
-    /// A node's own CPU time so far, and whether the node or one of its children wants to run now.
+    /// The CPU time of a node and of all its children so far, and whether any of them wants to run now.
     pub(crate) fn activity(&self, place: usize) -> Option<(Duration, bool)> {
         let usage = os::usage(self.slots[place].node.as_ref()?.child.id())?;
-        Some((usage.cpu, !usage.is_blocked))
+        Some((usage.cpu + usage.reaped_cpu, !usage.is_blocked))
     }
 
     /// The bytes of memory that a node occupies, as far as the system tells.

@@ -72,7 +72,9 @@ pub(crate) enum Pipe {
 pub(crate) struct Usage {
     /// The CPU time of all its threads, and of its living descendants.
     pub(super) cpu: Duration,
-    /// How long it has waited for a CPU, by the thread that has waited longest.
+    /// The CPU time of the descendants that have ended.
+    pub(super) reaped_cpu: Duration,
+    /// The wait for a CPU of the thread that has waited longest, here or in a living descendant.
     pub(super) starved: Duration,
     /// Whether no thread runs, or waits for a CPU or a disk, here or in a child.
     pub(super) is_blocked: bool,

@@ -206,6 +206,23 @@ fn a_contact_that_may_have_another_reason_tells_nothing() {
 }
 
 #[test]
+fn nodes_that_are_behind_with_their_work_get_more_trials() {
+    let mut probes = Probes::new(5, true);
+    broadcast(&mut probes, 7, ms(0));
+    for _ in 0..SUSPECTED_MAX {
+        assert!(!probes.is_stopped());
+        let due = probes.next_due().unwrap();
+        let (node, _) = probes.take_due(due).unwrap();
+        let now = due + 4 * REACTION;
+        probes.on_contact(node, now);
+        (0..2).for_each(|_| probes.on_answered(node, now, true));
+        // The next message arrives, which the node will handle late again.
+        probes.on_given(node, now);
+    }
+    assert!(probes.is_stopped());
+}
+
+#[test]
 fn a_timer_is_not_taken_for_a_reaction_to_questions() {
     let mut probes = Probes::new(5, true);
     broadcast(&mut probes, 7, ms(0));

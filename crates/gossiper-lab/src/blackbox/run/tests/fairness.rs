@@ -182,6 +182,36 @@ fn a_stall_explains_only_the_missing_values_that_are_still_being_sent() {
     assert_eq!(verdict(persistent(), 5_000..9_000, None), Verdict::Invalid);
     let careless = played(under(Partition::Late, 0), Retry::Times(1), ms(400));
     assert_eq!(verdict(careless, 21_000..28_000, None), Verdict::Invalid);
+    // These nodes had given up long before the machine froze for the whole recovery.
+    let resigned = played(under(Partition::Early, 0), Retry::Times(10), ms(400));
+    assert_eq!(verdict(resigned, 19_000..31_000, None), Verdict::Invalid);
+}
+
+#[test]
+fn a_stall_explains_the_missing_values_of_nodes_that_back_off() {
+    // The short recovery has the effect of a stall: the try after a pause of 12.8 s comes too late.
+    let config = RunConfig { quiet: Some(ms(5_000)), ..under(Partition::Early, 0) };
+    let patient = || played(config.clone(), Retry::Doubling, ms(100));
+    assert_eq!(verdict(patient(), 22_000..25_000, None), Verdict::Unknown);
+    assert_eq!(verdict(patient(), 0..0, None), Verdict::Invalid);
+}
+
+#[test]
+fn a_stall_during_the_final_reads_explains_values_that_earlier_reads_lacked() {
+    let unread = || {
+        ended(RunConfig { probes: false, ..config(2) }, |memory, src, body| {
+            let mut sent = straight(memory, src, body);
+            match (memory.now - Instant::START).as_secs() {
+                25.. => sent.clear(),
+                15.. if body["type"] == "read" => sent[0].1["messages"] = json!([]),
+                _ => {}
+            }
+            sent
+        })
+    };
+    assert!(unread().finish(About::default()).0.figures.set.lost > 0);
+    assert_eq!(verdict(unread(), 28_000..46_000, None), Verdict::Unknown);
+    assert_eq!(verdict(unread(), 0..20_000, None), Verdict::Invalid);
 }
 
 #[test]

@@ -99,5 +99,5 @@ impl Drop for Child {
 /// A process that can run does so in each wait. So it is blocked unless its CPU time grows.
 pub(crate) fn usage(process: u32) -> Option<Usage> {
     let cpu = Duration::from_millis(call::<Option<_>>(("cpu", process))?);
-    Some(Usage { cpu, starved: Duration::ZERO, is_blocked: true })
+    Some(Usage { cpu, reaped_cpu: Duration::ZERO, starved: Duration::ZERO, is_blocked: true })
 }

@@ -11,9 +11,13 @@ const TICK_MS: u64 = 10;
 
 pub(crate) fn usage(process: u32) -> Option<Usage> {
     let folder = Path::new("/proc").join(process.to_string());
-    let ticks: u64 = stat(&folder)?.split(' ').skip(11).take(2).flat_map(str::parse::<u64>).sum();
-    let cpu = Duration::from_millis(ticks * TICK_MS);
-    let mut usage = Usage { cpu, starved: Duration::ZERO, is_blocked: true };
+    let fields = stat(&folder)?;
+    // The fields are `utime` and `stime`, and then `cutime` and `cstime`.
+    let [cpu, reaped_cpu] = [11, 13].map(|first| {
+        let ticks: u64 = fields.split(' ').skip(first).take(2).flat_map(str::parse::<u64>).sum();
+        Duration::from_millis(ticks * TICK_MS)
+    });
+    let mut usage = Usage { cpu, reaped_cpu, starved: Duration::ZERO, is_blocked: true };
     for thread in fs::read_dir(folder.join("task")).ok()?.flatten().map(|entry| entry.path()) {
         usage.is_blocked &= !stat(&thread).is_some_and(|fields| fields.starts_with(['R', 'D']));
         let figures = fs::read_to_string(thread.join("schedstat")).unwrap_or_default();
@@ -24,7 +28,10 @@ pub(crate) fn usage(process: u32) -> Option<Usage> {
     // waits while its node computes.
     for child in super::strays::children(&process.to_string()).map(self::usage) {
         usage.is_blocked &= child.is_some_and(|it| it.is_blocked);
-        usage.cpu += child.map_or(Duration::ZERO, |it| it.cpu);
+        let Some(child) = child else { continue };
+        usage.cpu += child.cpu;
+        usage.reaped_cpu += child.reaped_cpu;
+        usage.starved = usage.starved.max(child.starved);
     }
     Some(usage)
 }
@@ -65,4 +72,28 @@ pub(crate) fn free_memory() -> Option<u64> {
 /// The fields of the file `stat` after the program's name, beginning with the state.
 fn stat(folder: &Path) -> Option<String> {
     Some(fs::read_to_string(folder.join("stat")).ok()?.rsplit_once(") ")?.1.to_owned())
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::io::{BufRead as _, BufReader};
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    #[test]
+    fn a_launcher_has_the_cpu_time_and_the_waits_of_its_children() {
+        // Each child computes for three ticks. The first child ends, and the second waits for stdin.
+        let spin = "until read s < /proc/$$/stat; set -- $s; [ ${14} -ge 3 ]; do :; done";
+        let script = format!("sh -c '{spin}'; sh -c '{spin}; echo $$; read s'; exit");
+        let mut sh = Command::new("sh");
+        sh.args(["-c", &script]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut launcher = sh.spawn().unwrap();
+        let line = BufReader::new(launcher.stdout.take().unwrap()).lines().next();
+        let child = usage(line.unwrap().unwrap().parse().unwrap()).unwrap();
+        let all = usage(launcher.id()).unwrap();
+        launcher.wait().unwrap();
+        assert!(all.cpu.min(all.reaped_cpu) >= Duration::from_millis(3 * TICK_MS), "{all:?}");
+        assert!(all.starved >= child.starved, "{all:?}, {child:?}");
+    }
 }
