@@ -1,6 +1,6 @@
-//! `gossiper test --challenge 3`, and the published command of 3d, with gossiper's own node in memory.
+//! `gossiper test --challenge 3`, and the published command of 3d, mostly with gossiper's own node in memory.
 
-use crate::command::{Finished, Running};
+use crate::command::{Finished, Running, Scratch};
 
 fn run(flags: &str) -> Finished {
     let words = ["--virtual", "--seed", "1", "--no-probes"].into_iter().chain(flags.split(' '));
@@ -17,6 +17,7 @@ fn rows(run: &Finished) -> Vec<&str> {
 fn the_own_node_passes_the_whole_challenge() {
     let run = run("--challenge 3 --out out");
     assert_eq!((run.code, rows(&run)), (Some(0), vec!["pass"; 5]), "{run}");
+    assert!(!run.stdout.contains("two programs"), "{run}");
     for name in ["3a", "3b", "3c-early", "3c-late", "3d", "3d-early", "3d-late"] {
         assert!(run.out().join(name).join("report.html").exists(), "{name}: {run}");
     }
@@ -27,6 +28,7 @@ fn an_invalid_run_comes_before_a_missed_limit_and_its_command_repeats_it() {
     let whole = run("--challenge=3 -- --strategy flood");
     assert_eq!(whole.code, Some(1), "{whole}");
     assert_eq!(rows(&whole), ["pass", "pass", "FAIL", "FAIL", "FAIL"], "{whole}");
+    assert!(!whole.stdout.contains("two programs"), "{whole}");
     let screen = whole.stdout.split_once("\n\n").unwrap().1;
     assert!(
         screen.lines().count() < 30 && screen.lines().all(|it| it.chars().count() <= 100),
@@ -39,6 +41,36 @@ fn an_invalid_run_comes_before_a_missed_limit_and_its_command_repeats_it() {
     let net =
         |run: &Finished| std::fs::read(run.scratch.path().join("store/latest/net.jsonl")).unwrap();
     assert!(net(&whole) == net(&again));
+}
+
+#[test]
+fn a_node_that_passes_only_3e_is_told_about_two_programs() {
+    let run = run("--challenge 3 -- --pace 700ms");
+    assert_eq!(
+        (run.code, rows(&run)),
+        (Some(1), vec!["pass", "pass", "pass", "FAIL", "pass"]),
+        "{run}"
+    );
+    assert!(run.stdout.lines().all(|it| it.chars().count() <= 100), "{run}");
+    for words in ["usually write two programs", "\nFAIL 3d, without faults\n", "--challenge 3d "] {
+        assert!(run.stdout.contains(words), "{words}: {run}");
+    }
+}
+
+#[test]
+fn a_run_that_was_held_up_beside_other_runs_is_repeated_alone() {
+    // The last of the first 16 nodes stops gossiper for longer than `init` may take. Later nodes crash.
+    let node = "[ -e stalled ] && exit 3
+        echo >> started
+        if [ $(wc -l < started) -ge 16 ] && mkdir stalled; then
+          kill -STOP $PPID; sleep 11; kill -CONT $PPID
+        fi
+        while read -r line; do :; done";
+    let scratch = Scratch::new();
+    scratch.file("node.sh", node);
+    let run = Running::start_in(scratch, &["sh node.sh", "--challenge", "3"]).finish_once();
+    assert_eq!((run.code, rows(&run)[0]), (Some(255), "FAIL"), "{run}");
+    assert!(run.stdout.contains("\nFAIL 3a, without faults\n"), "{run}");
 }
 
 #[test]

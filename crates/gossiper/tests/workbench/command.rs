@@ -18,6 +18,9 @@ pub(crate) const SMALL: [&str; 8] =
 /// All processes of a run inherit this environment variable, so tests can find them.
 pub(crate) const MARK: &str = "GOSSIPER_WORKBENCH_TEST";
 
+/// An undecided run is repeated at most this often.
+const REPEATS_MAX: u32 = 5;
+
 /// Judges runs that are already in progress. Many are created before the first one is called, so
 /// the runs take place at the same time.
 pub(crate) type Check = Box<dyn FnOnce()>;
@@ -109,8 +112,22 @@ impl Running {
         Self::start_in(scratch, &args)
     }
 
-    /// Waits until it has ended.
-    pub(crate) fn finish(mut self) -> Finished {
+    /// Waits for the result. As a user would, this repeats a run for which the machine was too slow.
+    pub(crate) fn finish(self) -> Finished {
+        let args = self.args.clone();
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        let mut run = self.finish_once();
+        for _ in 0..REPEATS_MAX {
+            if !run.stdout.contains(": undecided, because this machine was too slow\n") {
+                break;
+            }
+            run = Self::start_in(run.scratch, &args).finish_once();
+        }
+        run
+    }
+
+    /// Waits until the command has ended, whatever its result is.
+    pub(crate) fn finish_once(mut self) -> Finished {
         let code = self.child.wait().unwrap().code();
         self.finished(code)
     }

@@ -264,8 +264,8 @@ fn a_stall_during_the_setup_leaves_the_run_undecided() {
     let stall = "kill -STOP $PPID; sleep 11; kill -CONT $PPID\nvalues=\n";
     let scratch = Scratch::new();
     scratch.file("node.sh", &SCRIPT.replacen("values=\n", stall, 1));
-    let run =
-        Running::start_in(scratch, &["sh node.sh", "--challenge", "3a", "--out", "out"]).finish();
+    let run = Running::start_in(scratch, &["sh node.sh", "--challenge", "3a", "--out", "out"])
+        .finish_once();
     run.expect(2, serde_json::Value::Null);
     let first = "\n\nChallenge 3a: undecided, because this machine was too slow\n";
     assert!(run.stdout.contains(first), "{run}");

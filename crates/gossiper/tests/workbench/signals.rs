@@ -89,6 +89,22 @@ fn an_interrupt_ends_the_run_and_keeps_its_results() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "finds processes through /proc")]
+fn an_interrupt_leaves_the_whole_challenge_undecided() {
+    let mut run = Running::start(&["--challenge", "3", "--log-net-recv", "--out", "out"]);
+    wait_for("a read", || {
+        assert!(run.is_alive(), "{}", run.stderr());
+        run.stderr().contains("\"type\":\"read\"")
+    });
+    let mark = run.mark().to_owned();
+    signal("-INT", &format!("-{}", run.id()));
+    let run = run.finish_once();
+    assert_eq!((run.code, processes(&mark)), (Some(2), Vec::new()), "{run}");
+    assert!(run.stdout.contains("  3e  undecided  you interrupted the test\n"), "{run}");
+    assert!(run.out().join("3b/results.json").exists(), "{run}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "finds processes through /proc")]
 fn an_interrupt_during_the_set_up_ends_it() {
     let run = Running::small("hangs-at-init", &[]);
     wait_for("waited for the nodes", || processes(run.mark()).len() >= 7);

@@ -74,7 +74,7 @@ pub(super) fn run(args: &TestArgs, program: &Program, seed: u64) -> Result<u8, F
         }
         if !whole.must_stop() {
             let label = format!("[{number}/{}] {title}", STAGES.len());
-            for (&part, played) in parts.iter().zip(whole.play(&label, parts)?) {
+            for (&part, played) in parts.iter().zip(whole.play_stage(&label, parts)?) {
                 whole.record(part, played, &mut table)?;
             }
         }
@@ -94,7 +94,7 @@ pub(super) fn run(args: &TestArgs, program: &Program, seed: u64) -> Result<u8, F
         shown.folder.prune_store(args.keep.max(table.runs.len()));
     }
     say(&table.text());
-    let otherwise = if table.cut.is_some() { exit::UNDECIDED } else { 0 };
+    let otherwise = if table.is_passed() { 0 } else { exit::UNDECIDED };
     Ok(failure.map_or(otherwise, |it| session::exit_code(&it.results)))
 }
 
@@ -104,7 +104,20 @@ impl Whole<'_> {
             || !self.args.clock.is_virtual() && self.started.elapsed() > TIME_MAX
     }
 
-    /// Plays the runs of a stage. The last run shows the progress.
+    /// Runs that take place together may slow each other down: 16 nodes with an endless loop overload an
+    /// idle machine. So the first run that blames the machine is repeated alone. There is no time for more.
+    fn play_stage(&self, label: &str, parts: &[ChallengeArg]) -> Result<Vec<Played>, Failure> {
+        let mut runs = self.play(label, parts)?;
+        let slow = runs.iter().position(|it| it.files.blames_machine(&it.results));
+        if let Some(slow) = slow.filter(|_| parts.len() > 1 && !self.must_stop()) {
+            runs[slow].folder.discard();
+            let label = format!("{} again, alone", parts[slow]);
+            runs[slow] = self.play(&label, &[parts[slow]])?.remove(0);
+        }
+        Ok(runs)
+    }
+
+    /// Plays these runs at the same time. The last run shows the progress.
     fn play(&self, label: &str, parts: &[ChallengeArg]) -> Result<Vec<Played>, Failure> {
         let _strays = Strays::adopt();
         let all: Vec<TestArgs> = parts.iter().map(|&part| self.args.for_part(part)).collect();

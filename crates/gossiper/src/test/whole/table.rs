@@ -85,6 +85,10 @@ impl Table {
         self.of(challenge).any(|it| it.rank() == Rank::Invalid)
     }
 
+    pub(super) fn is_passed(&self) -> bool {
+        Challenge::ALL.into_iter().all(|it| self.row(it).0 == Verdict::Valid)
+    }
+
     /// The finding that is shown in full.
     pub(super) fn failure(&self) -> Option<&Finding> {
         self.findings.iter().min_by_key(|it| it.rank()).filter(|it| it.rank() != Rank::Passed)
