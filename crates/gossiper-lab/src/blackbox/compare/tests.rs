@@ -55,7 +55,8 @@ impl Program for Node {
             "init" => (self.name, self.peers) = (body["node_id"].clone(), list(&body["node_ids"])),
             "read" => reply["messages"] = json!(self.values),
             "broadcast" | "push" => {
-                if self.values.insert(body["message"].as_u64().unwrap()) && self.pushes {
+                let is_new = self.values.insert(body["message"].as_u64().unwrap());
+                if is_new && self.pushes {
                     for neighbor in self.neighbors.iter().filter(|&it| it != src) {
                         self.send(
                             neighbor,
