@@ -136,6 +136,20 @@ def test_a_student_checks_an_example_with_the_wheel_alone(tmp_path):
     )
 
 
+@pytest.mark.skipif(os.uname().machine != "x86_64", reason="the supervisor needs x86-64")
+def test_an_ordinary_user_gets_virtual_time_for_javascript_from_the_wheel():
+    shell(
+        f"""
+        cd "$(mktemp -d)"; trap 'rm -rf "$PWD"' EXIT
+        pip install --quiet --target . {package("gossiper_cli-*.whl")}
+        cp {Path(__file__).parents[2]}/crates/gossiper/fixture/runtimes/node.mjs .
+        chown -R nobody .
+        setpriv --reuid nobody --regid nogroup --clear-groups \\
+          bin/gossiper test node.mjs --challenge 3b --virtual
+        """
+    )
+
+
 def test_the_wheel_passes_the_trial_that_all_systems_share():
     shell(f"python3 {Path(__file__).parents[2]}/.ci/wheel {PACKAGES}")
 
