@@ -50,6 +50,8 @@ impl Run<'_> {
         self.check_work();
         self.reset_readers()?;
         self.contradict_requests();
+        // A sequel may have restarted a node without a disk, which fetches the keys like a new node.
+        self.expect_within(RECALL_MS, Guarantee::Remembered, Self::unknown_order)?;
         self.contradict_orders();
         self.check_memory()
     }
