@@ -8,13 +8,12 @@ use std::time::Duration;
 use gossiper_core::Instant;
 
 use super::sends::Second;
+use super::stalls::AFTERMATH;
 use super::{Files, Results, Run};
 use crate::challenge::Challenge;
 use crate::figures::{Figures, Quantiles};
 use crate::verdict::{Judgement, Verdict};
 
-/// A stall may cost this many times its length, because the nodes must then work off a backlog.
-const AFTERMATH: u32 = 2;
 /// Retries are the machine's if it has stalled this long in their second and in the second before.
 const RETRY_STALL: Duration = Duration::from_millis(100);
 /// A wasteful node can overload any machine by itself. So the time before the first stall is judged
@@ -70,7 +69,8 @@ impl Run {
         let latencies = judgement.values.iter().filter_map(|seen| {
             let latency = Duration::from_millis(seen.stable_latency_ms()?);
             let known = main + (seen.known?.at - Instant::START);
-            let delay = AFTERMATH * stalls.of_any(&(known..known + latency));
+            let delay =
+                AFTERMATH * stalls.of_any(&(known..known + latency)).max(stalls.lingering(known));
             Some(latency.saturating_sub(delay).max(transit.min(latency)).as_millis() as u64)
         });
         let mut latencies: Vec<u64> = latencies.collect();
