@@ -250,8 +250,11 @@ fn of_a_node_that_writes_much_to_stderr_a_part_is_kept_and_its_last_lines_are_sh
     let scratch = Scratch::new();
     // 70 MiB from one of them.
     let much = "head -c 73400320 /dev/zero | tr '\\0' x >&2; echo >&2";
-    let script = format!("mkdir {}/lock && {{ {much}; }}; {ANSWERS}", scratch.0.display());
-    let hosted = play(&script, "", &scratch, main_phase);
+    // The node writes in the background, because a busy machine would make it too late for `init`.
+    let writer =
+        format!("cd {} && mkdir lock && {{ {much}; touch written; }}", scratch.0.display());
+    let script = format!("{writer} & exec 2>/dev/null; {ANSWERS}");
+    let hosted = play(&script, "", &scratch, |_, _| scratch.0.join("written").exists());
     assert!(hosted.last_lines.iter().all(|lines| lines.len() <= 4096));
     assert!(hosted.last_lines.iter().any(|lines| lines.contains("xxx")));
     expect_sound(hosted);
