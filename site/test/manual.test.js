@@ -82,6 +82,23 @@ describe("the built manual", () => {
     assert.doesNotMatch(readText(site, "manual/reference/http.html"), /undefined|\[object/);
   });
 
+  test("the reference loses no line of the help, and no description, value, or media type of the API", () => {
+    const flat = (text) => text.replaceAll("`", "").replace(/\s+/g, " ").trim();
+    const pageText = (name) => flat(sections.filter((it) => it.address.startsWith(`reference/${name}.html`)).map((it) => it.text).join(" "));
+    for (const program of ["gossiper", "gossiperd"]) {
+      const [text, lines] = [pageText(program), readText(ROOT, `crates/${program}/help.txt`).split("\n")];
+      assert.deepEqual(lines.filter((line) => !line.startsWith("$ ") && !text.includes(flat(line))), []);
+    }
+    const [text, facts] = [pageText("http"), ["map of integer", "array of string and then integer, or null", "needs no token"]];
+    JSON.parse(readText(ROOT, "crates/gossiperd-server/src/api/openapi.json"), (key, value) => {
+      if (["description", "summary", "enum", "examples"].includes(key)) facts.push(...[value].flat().filter((it) => typeof it === "string"));
+      if (["content", "properties", "headers", "x-events"].includes(key)) facts.push(...Object.keys(value));
+      if (key === "minimum") facts.push(`at least ${value}`);
+      return value;
+    });
+    assert.deepEqual(facts.filter((fact) => !text.includes(flat(fact))), []);
+  });
+
   test("a question finds what its key words find", () => {
     const search = searchIn(sections);
     const found = (query) => search(query, 3).best.map((it) => it.address);
@@ -132,6 +149,37 @@ describe("the built manual", () => {
     assert.deepEqual(filesIn(join(folder, "manual/repository")).sort(), ["dot-ci/a-b-py.html", "dot-ci/a-b-py.txt", "dot-ci/index.html"]);
     assert.equal(readText(folder, "manual/repository/dot-ci/a-b-py.txt"), code);
     assert.match(readText(folder, "manual/repository/dot-ci/a-b-py.html"), /```\n&lt;script&gt;\{\{ a \}\}&lt;\/script&gt;\n````\n<\/code>/);
+  });
+});
+
+describe("the ranking", () => {
+  const GAP = "and so on ".repeat(5);
+  const searchOf = (texts) => searchIn(texts.map((text, address) => ({ address, page: "", heading: "", text })));
+  const order = (query, ...texts) => searchOf(texts)(query, 9).best.map((it) => it.address);
+
+  test("words in one passage beat the same words far apart", () => {
+    assert.deepEqual(order("batch atomic", `batch ${GAP} atomic`, `${GAP} batch atomic`), [1, 0]);
+  });
+
+  test("a word in the heading belongs to every passage", () => {
+    const search = searchIn([{ page: "", heading: "Batches", text: `${GAP} atomic` }, { page: "", heading: "Other", text: `${GAP} atomic batch` }]);
+    assert.equal(search("batch atomic", 1).best[0].heading, "Batches");
+  });
+
+  test("a synonym is found and marked, but ranks below the word itself", () => {
+    assert.deepEqual(order("deleting", "It is removed.", "It is deleted.", "It stays."), [1, 0]);
+    const { isExact, best } = searchOf(["It is removed."])("deleting", 1);
+    assert.deepEqual([isExact, best[0].excerpt], [false, ["It is ", "removed", "."]]);
+  });
+
+  test("a compound stands for its parts only if the manual doesn't have it", () => {
+    assert.deepEqual(order("disk-space", "space on the disk", "nothing"), [0]);
+    for (const query of ["--retain-total", "retain-to"]) assert.deepEqual(order(query, "retain a total", "--retain-total"), [1]);
+  });
+
+  test("two forms of a word count once, and a query without words finds nothing", () => {
+    assert.deepEqual(order("retry retries batch", "batch", "retry"), [0, 1]);
+    assert.deepEqual(order(" -?", "batch"), []);
   });
 });
 

@@ -64,7 +64,7 @@ function closeUnlessInside({ target }) {
 /** Without a script, the reader clicks this link. */
 function followMove() {
   const moves = [...document.querySelectorAll(".moved")];
-  const link = (moves.find((it) => `#${it.id}` === location.hash) ?? moves.find((it) => !it.id))?.querySelector("a");
+  const link = (moves.find((it) => `#${encodeURIComponent(it.id)}` === location.hash) ?? moves.find((it) => !it.id))?.querySelector("a");
   if (link) location.replace(link.href);
 }
 

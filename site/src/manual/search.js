@@ -2,8 +2,16 @@
 
 import MiniSearch from "minisearch";
 import { stemmer } from "stemmer";
+import { SYNONYMS } from "./synonyms.js";
 
 /** @typedef {{ address: string, page: string, heading: string, text: string }} Section */
+/**
+ * @typedef {object} Hit How a section matches one word of the query.
+ * @property {number} score Its score by BM25.
+ * @property {number} rarity The word's inverse document frequency.
+ * @property {string[]} terms The section's terms that the word has found.
+ * @property {boolean} isInTitle The heading or the page's title has one of those terms.
+ */
 
 /** A name such as `check_acks` or `retain-total` is one word. */
 const WORD = /[\p{L}\p{N}]+(?:[_-][\p{L}\p{N}]+)*/gu;
@@ -11,6 +19,11 @@ const EXCERPT_CHARACTERS = 190;
 const CHARACTERS_BEFORE_MATCH = 50;
 /** Each word costs a walk through the index, so a pasted page is cut short. */
 const QUERY_WORDS_MAX = 16;
+/** Words within a passage of this length probably belong to one statement. */
+const PASSAGE_WORDS = 10;
+/** The search looks for passages only in this many of the best sections. */
+const CANDIDATES = 50;
+const SYNONYM_WEIGHT = 0.5;
 /** The words that make a question of key words. The last ones are what remains of words such as "doesn't". */
 const FILLERS = new Set(`a about am an and any are as at be been but by can could did do does for from had happen happens has have how i if in into is it its
   me my of on or our should so than that the their them then there these they this to us was we were what when where which who why will
@@ -24,6 +37,11 @@ const stem = (word) => (word === "gossiper" || word === "https" ? word : stemmer
 
 /** A name is also found by its parts, such as `acks`, and a word by its other forms. @param {string} word */
 const termsOf = (word) => [...new Set([word, ...word.split(/[_-]/)].flatMap((it) => [it, stem(it)]))];
+
+const SYNONYM_STEMS = SYNONYMS.map((line) => words(line).map(stem));
+
+/** @param {number[]} numbers */
+const sum = (numbers) => numbers.reduce((total, it) => total + it, 0);
 
 /** A query that has only fillers keeps them. @param {string} typed */
 function keyWords(typed) {
@@ -55,16 +73,36 @@ function excerpt(text, terms) {
   return pieces;
 }
 
+/**
+ * Adds up the rarity of the query's words in a section's best passage. A word in a title belongs to every passage.
+ * @param {string[][]} text The terms of each word of the section. @param {Hit[]} hits
+ */
+function bestPassage(text, hits) {
+  const lastSeen = hits.map((hit) => (hit.isInTitle ? Infinity : -Infinity));
+  /** @param {number} end */
+  const rarityAt = (end) => sum(hits.map((hit, number) => (end - lastSeen[number] < PASSAGE_WORDS ? hit.rarity : 0)));
+  let best = rarityAt(0);
+  text.forEach((terms, at) => hits.forEach((hit, number) => {
+    if (hit.isInTitle || !terms.some((term) => hit.terms.includes(term))) return;
+    lastSeen[number] = at;
+    best = Math.max(best, rarityAt(at));
+  }));
+  return best;
+}
+
 /** Indexes the sections, and returns the function that searches them. @param {Section[]} sections In the order of the navigation. */
 export function searchIn(sections) {
   /** The manual repeats a few thousand words, so each is stemmed once. @type {Map<string, string[]>} */
   const vocabulary = new Map();
+  /** @param {string} word */
+  const cachedTermsOf = (word) => vocabulary.get(word) ?? vocabulary.set(word, termsOf(word)).get(word) ?? [];
   const index = new MiniSearch({
     fields: ["heading", "page", "text"],
     tokenize: words,
-    processTerm: (word) => vocabulary.get(word) ?? vocabulary.set(word, termsOf(word)).get(word),
+    processTerm: cachedTermsOf,
     searchOptions: {
-      processTerm: stem,
+      // The query's words arrive as stems, and stemming a stem can shorten it again.
+      processTerm: (term) => term,
       // "config" also finds "configuration", but "gossip" doesn't find every name that begins with `gossiper`.
       prefix: (term) => term.length > 2 && term !== "gossip",
       fuzzy: (term) => !known.has(term) && 0.2,
@@ -79,11 +117,39 @@ export function searchIn(sections) {
   /** @type {Set<string>} */
   const known = new Set([...vocabulary.values()].flat());
 
+  /** A compound that the manual doesn't have, such as "disk-space", stands for its parts. @param {string} word */
+  const spelledOut = (word) => (/[_-]/.test(word) && !index.search(stem(word)).length ? word.split(/[_-]/) : [word]);
+
+  /** Returns the hits of a stem and its synonyms, by the sections' numbers. @param {string} term */
+  function hitsOf(term) {
+    const synonyms = SYNONYM_STEMS.find((line) => line.includes(term))?.filter((it) => it !== term) ?? [];
+    const results = [...index.search(term), ...synonyms.flatMap((it) => index.search(it, { prefix: false, fuzzy: false, boostTerm: () => SYNONYM_WEIGHT }))];
+    const rarity = Math.log(1 + sections.length / new Set(results.map((it) => it.id)).size);
+    /** @type {Map<number, Hit>} */
+    const hits = new Map();
+    for (const { id, score, terms, match } of results) {
+      const hit = hits.get(id) ?? { score, rarity, terms: [], isInTitle: false };
+      hit.score = Math.max(hit.score, score);
+      hit.terms.push(...terms);
+      hit.isInTitle ||= Object.values(match).some((fields) => fields.some((field) => field !== "text"));
+      hits.set(id, hit);
+    }
+    return hits;
+  }
+
   return (/** @type {string} */ typed, /** @type {number} */ shown) => {
-    // A question has words that its answer lacks, so a section needn't have them all. Each further word multiplies its score.
-    const query = keyWords(typed);
-    const found = index.search(query.join(" "));
-    const best = found.slice(0, shown).map(({ id, terms }) => ({ ...sections[id], excerpt: excerpt(sections[id].text, terms) }));
-    return { total: found.length, isExact: query.every((word) => found[0]?.terms.some((term) => term.startsWith(stem(word)))), best };
+    const query = [...new Set(keyWords(keyWords(typed).flatMap(spelledOut).join(" ")).map(stem))];
+    const hitsByWord = query.map(hitsOf);
+    // A question has words that its answer lacks, so a section needn't have them all.
+    const found = [...new Set(hitsByWord.flatMap((it) => [...it.keys()]))].map((id) => {
+      const hits = hitsByWord.flatMap((it) => it.get(id) ?? []);
+      return { section: sections[id], hits, terms: hits.flatMap((it) => it.terms), score: sum(hits.map((it) => it.score)) };
+    });
+    const candidates = found.sort((a, b) => b.score - a.score).slice(0, Math.max(CANDIDATES, shown));
+    // MiniSearch stores no positions, so it can't tell one statement from words that are scattered over a section.
+    for (const it of candidates) it.score *= bestPassage(words(it.section.text).map(cachedTermsOf), it.hits) ** 2;
+    candidates.sort((a, b) => b.score - a.score);
+    const best = candidates.slice(0, shown).map(({ section, terms }) => ({ ...section, excerpt: excerpt(section.text, terms) }));
+    return { total: found.length, isExact: query.every((word) => candidates[0]?.terms.some((term) => term.startsWith(word))), best };
   };
 }
