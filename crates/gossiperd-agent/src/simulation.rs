@@ -326,7 +326,8 @@ fn seeds_that_have_found_faults_keep_the_rules() {
 }
 
 #[test]
-fn the_simulation_notices_each_rule_that_is_taken_out() {
+#[ignore = "a long simulation, which .ci/slow runs"]
+fn slow_the_simulation_notices_each_rule_that_is_taken_out() {
     let mut unnoticed = Vec::new();
     // The search begins at a seed that is known to work, which only saves time.
     for (part, rule, first_seed) in [

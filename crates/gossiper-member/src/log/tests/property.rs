@@ -557,8 +557,8 @@ fn passes(seed: u64, is_verbose: bool) -> bool {
 }
 
 #[test]
-#[cfg_attr(not(debug_assertions), ignore = "only debug builds can put a bug back")]
-fn the_model_finds_each_bug_that_is_put_back() {
+#[ignore = "a long simulation, which .ci/slow runs; only debug builds can put a bug back"]
+fn slow_the_model_finds_each_bug_that_is_put_back() {
     use Bug::*;
     for bug in [FreedRequestStaysSilent, RequestOvertakesRemoval, ExpiredValueKeepsPayload] {
         let seed = (0..SEEDS).find(|&seed| !bug.put_back(|| passes(seed, false)));

@@ -501,7 +501,8 @@ fn a_node_starts_on_a_full_volume_although_a_message_becomes_visible() {
 }
 
 #[test]
-fn a_notice_of_missing_messages_hides_no_others() {
+#[ignore = "a long race between threads, which .ci/slow runs"]
+fn slow_a_notice_of_missing_messages_hides_no_others() {
     let mut writer = Writer::in_memory(Retentions::default(), 1, now());
     let log = writer.log().clone();
     let reader = thread::spawn(move || {

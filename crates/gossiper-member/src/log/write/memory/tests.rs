@@ -340,7 +340,8 @@ fn a_start_reads_few_evicted_entries_although_they_waste_little_of_the_disk() {
 }
 
 #[test]
-fn any_mix_of_writes_stays_within_the_room_and_no_start_evicts() {
+#[ignore = "a long simulation, which .ci/slow runs"]
+fn slow_any_mix_of_writes_stays_within_the_room_and_no_start_evicts() {
     for seed in 0..30 {
         let (mut node, mut random, mut forever) = (Node::new(Some(ROOM)), Random(seed), 0);
         for _ in 0..60 {

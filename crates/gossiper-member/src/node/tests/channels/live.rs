@@ -259,7 +259,8 @@ fn messages_that_are_skipped_and_later_given_up_cause_one_notice_and_count_once(
 /// The rule: between two notices, a tail has each publisher's short-lived messages in order and without a gap. It
 /// ends with the last one, or with a notice.
 #[test]
-fn no_mix_of_faults_leaves_a_gap_without_a_notice() {
+#[ignore = "a long simulation, which .ci/slow runs"]
+fn slow_no_mix_of_faults_leaves_a_gap_without_a_notice() {
     for seed in 0..30 {
         let (mut random, mut cluster) = (Random(seed), Cluster::new(3));
         let mut draw = |count: u32| (random.bits() % count) as usize;
