@@ -10,11 +10,13 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 PAGES = (
     "*.md",
-    "cases/README.md",
+    "cases/**/README.md",
+    "clients/README.md",
     "clients/*/README.md",
     "crates/**/*.md",
     "crates/*/help.txt",
     "crates/gossiperd-server/src/api/openapi.json",
+    "site/README.md",
 )
 FOLDERS = ("docs", "deploy", "examples", "plans")
 

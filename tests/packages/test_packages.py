@@ -103,6 +103,9 @@ def test_the_packages_have_the_manual_and_the_files_that_it_names(prefix):
         # The data folders of earlier releases have a notice that names this page.
         named.add("docs/upgrading.md")
         assert [path for path in named if not (manual / path).exists()] == []
+        for page in manual.rglob("*.md"):
+            linked = re.findall(r"\]\(([\w./-]+\.md)[#)]", page.read_text())
+            assert [path for path in linked if not (page.parent / path).exists()] == [], page
 
 
 def test_the_manuals_command_unpacks_the_archive_through_a_linked_folder(prefix):
