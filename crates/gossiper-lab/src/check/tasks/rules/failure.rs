@@ -137,7 +137,10 @@ fn bypasses(trace: &Trace, findings: &mut Findings) -> Judged {
             let since = firsts.map(Message::arrived).max().unwrap_or(origin.cause.sent);
             findings.owes(trace, since, || {
                 let lost = || pushes().filter(|it| it.lost.is_some());
-                let silent: BTreeSet<Node> = lost().filter_map(|it| it.to.node()).collect();
+                let forward = fallback::nearest(trace, *node, &lost().collect::<Vec<_>>());
+                // A silent node in another branch doesn't stand in this node's way.
+                let in_the_way = lost().filter(|it| forward.is_none_or(|near| near.to == it.to));
+                let silent: BTreeSet<Node> = in_the_way.filter_map(|it| it.to.node()).collect();
                 let text = match silent.is_empty() {
                     true => {
                         format!("{value} never reaches {node}, although no copy of it was lost")
@@ -146,7 +149,6 @@ fn bypasses(trace: &Trace, findings: &mut Findings) -> Judged {
                         format!("{value} never reaches {node} behind the silent {}", names(silent))
                     }
                 };
-                let forward = fallback::nearest(trace, *node, &lost().collect::<Vec<_>>());
                 match forward {
                     Some(forward) => Violation::new(text, fallback::story(trace, forward, value))
                         .see(fallback::leads(trace, forward, value))
