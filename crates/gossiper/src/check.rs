@@ -56,7 +56,8 @@ pub(crate) const RESULTS: &str = "results.json";
 /// On Linux for x86-64, so does a Cargo package, and Go or JavaScript with --virtual.
 ///
 ///   FAIL  the node breaks a sample or a rule of the task
-///   WARN  the node differs from a sample, and the course's judge may refuse that
+///   WARN  the course's judge may refuse the output, a request had to wait,
+///         or an exception ended a thread
 ///   note  the node doesn't follow gossiper's advice
 ///   skip  the check didn't reach this rule, and says why
 ///
@@ -128,6 +129,8 @@ pub(crate) struct CheckArgs {
 #[derive(Args, Debug)]
 pub(crate) struct SearchArgs {
     /// Also fail a node for warnings, and for not following gossiper's advice
+    ///
+    /// A wait whose cause is unknown remains a warning.
     #[arg(long)]
     strict: bool,
 

@@ -1,4 +1,4 @@
-//! `history.jsonl`: the record as JSON lines. `docs/learn/workbench.md` describes the format.
+//! `history.jsonl`: the record as JSON lines. `docs/learn/results.md` describes the format.
 
 use std::fmt;
 use std::io::{self, BufRead, Write};
