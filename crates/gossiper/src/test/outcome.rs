@@ -6,7 +6,7 @@ use gossiper_lab::challenge::{Challenge, LimitOutcome};
 use gossiper_lab::run::{Files, Results};
 use gossiper_lab::verdict::Verdict;
 
-pub(super) use super::summary::colored;
+use super::summary::colored;
 
 /// Follows "undecided, because".
 pub(super) const TOO_SLOW: &str = "this machine was too slow";

@@ -43,11 +43,6 @@ pub(super) fn head(
     text
 }
 
-/// Why a run failed, in at most this many rows: the evidence, and then the headline.
-pub(super) fn failure(results: &Results, files: &Files, rows: usize) -> String {
-    files.failure(results, rows)
-}
-
 /// The end of a run's output, whose last lines are `after`.
 ///
 /// A failure ends with one screen that has the verdict and the evidence. A terminal gets only that
@@ -82,7 +77,7 @@ pub(super) fn tail(results: &Results, files: &Files, folder: &Path, after: &str)
         let _ = writeln!(heading, "{} {}", colored(Verdict::Invalid, "FAIL"), subject(results));
     }
     let rows = ROWS.saturating_sub(height(&heading) + height(end) + 1);
-    format!("{before}\n{heading}\n{}\n{end}", failure(results, files, rows))
+    format!("{before}\n{heading}\n{}\n{end}", files.failure(results, rows))
 }
 
 /// The challenge of a failed run, and what the run has missed.
@@ -101,7 +96,7 @@ fn subject(results: &Results) -> String {
 }
 
 /// The rows that a text takes on the screen.
-fn height(text: &str) -> usize {
+pub(super) fn height(text: &str) -> usize {
     let plain = anstream::adapter::strip_str(text).to_string();
     plain.lines().map(|line| line.chars().count().div_ceil(COLUMNS).max(1)).sum()
 }
@@ -190,7 +185,7 @@ pub(super) fn colored(verdict: Verdict, word: &str) -> String {
 
 /// The screen that a failure is made for, without the row of the prompt.
 const COLUMNS: usize = 100;
-const ROWS: usize = 29;
+pub(super) const ROWS: usize = 29;
 /// Lateness in ms from which on the machine distorts the figures.
 const LATE_MS: f64 = 10.0;
 

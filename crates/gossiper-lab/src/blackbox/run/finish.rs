@@ -105,7 +105,7 @@ impl Run {
         let lag = lag.unwrap_or_default();
         let allowance = self.allowance(&figures, &judgement);
         let explanation = match figures.valid {
-            Verdict::Invalid => examiner.failure(&evidence, example),
+            Verdict::Invalid => examiner.failure(&judgement, &evidence, example),
             Verdict::Valid | Verdict::Unknown => {
                 examiner.limits(&figures, about.challenge.as_ref(), lag)
             }

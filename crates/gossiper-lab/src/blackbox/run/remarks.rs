@@ -125,12 +125,11 @@ impl Run {
             0 => String::new(),
             more => format!(" and {more} more nodes lack some"),
         };
-        (gaps.values > 0).then(|| {
-            format!(
-                "{} of {values} values never reached every node: {}{more}.",
-                gaps.values,
-                named.join(", ")
-            )
-        })
+        let count = incomplete_count(gaps, values);
+        (gaps.values > 0).then(|| format!("{count}: {}{more}.", named.join(", ")))
     }
+}
+
+pub(super) fn incomplete_count(gaps: &Gaps, values: usize) -> String {
+    format!("{} of {values} values never reached every node", gaps.values)
 }

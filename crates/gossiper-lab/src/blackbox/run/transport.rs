@@ -29,6 +29,14 @@ impl Run {
         if self.phase == Phase::Over || self.voided.contains(&node) || self.faults.is_down(node) {
             return;
         }
+        let was_faultless = self.misconducts.list().is_empty();
+        self.route(now, node, line);
+        if was_faultless && !self.misconducts.list().is_empty() {
+            self.transcript.on_mistake(now, line);
+        }
+    }
+
+    fn route(&mut self, now: Instant, node: usize, line: &[u8]) {
         let (config, clients) = (&self.config, self.clients.len());
         let find = |dest: &str| config.address(dest, clients);
         let (parsed, to) = match lines::read(line, &config.nodes[node], find) {

@@ -200,18 +200,21 @@ pub(crate) fn judge_excusing(
     judgement
 }
 
+/// The reason that lists the lost values, if there are any.
+pub(crate) fn lost_text(judgement: &Judgement, history: &History) -> Option<String> {
+    let lost: Vec<i64> = judgement.with_fate(Fate::Lost).into_iter().map(i64::from).collect();
+    let &first = lost.first()?;
+    Some(format!(
+        "{} lost: {}. {}",
+        counted(lost.len() as u64, "value was", "values were"),
+        list(&lost),
+        loss(first, &judgement.values[first as usize], history),
+    ))
+}
+
 /// Problems that reads show.
 fn faults(judgement: &Judgement, history: &History) -> Vec<String> {
-    let mut faults = Vec::new();
-    let lost: Vec<i64> = judgement.with_fate(Fate::Lost).into_iter().map(i64::from).collect();
-    if let Some(&first) = lost.first() {
-        faults.push(format!(
-            "{} lost: {}. {}",
-            counted(lost.len() as u64, "value was", "values were"),
-            list(&lost),
-            loss(first, &judgement.values[first as usize], history),
-        ));
-    }
+    let mut faults = Vec::from_iter(lost_text(judgement, history));
     let Oddities { duplicated, invented } = &judgement.oddities;
     for (oddities, what) in [
         (duplicated, "returned more than once by the same read"),

@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use super::{Event, Place};
+
 /// A list or an object shows this many items.
 const ITEMS_MAX: usize = 4;
 /// A printed line that is no message is cut after this many characters.
@@ -20,6 +22,28 @@ pub(crate) fn is_id(name: &str) -> bool {
 pub(crate) fn clip(text: &str, chars_max: usize) -> String {
     let end = text.char_indices().nth(chars_max).map_or(text.len(), |it| it.0);
     crate::text::cut(&text[..end], chars_max) + if end < text.len() { "…" } else { "" }
+}
+
+/// The row for a wrong line of a node. A line with both addresses and a type gets the row of a message.
+pub(crate) fn printed(
+    at: Option<u64>,
+    node: &str,
+    line: &[u8],
+    abridge: &dyn Fn(&str) -> String,
+) -> Event {
+    let (json, place): (Value, _) =
+        (serde_json::from_slice(line).unwrap_or_default(), Place::default());
+    let names = [&json["src"], &json["dest"], &json["body"]["type"]];
+    match names.map(|it| Some(clip(it.as_str()?, NAME_CHARS_MAX))) {
+        [Some(from), Some(to), Some(kind)] => {
+            let fields = fields(&json["body"], |_, _| true, "", abridge);
+            Event::Message { at, from, to, kind, fields, fate: None, place, is_wrong: true }
+        }
+        _ => {
+            let text = abridge(String::from_utf8_lossy(line).trim_end());
+            Event::Output { at, from: node.to_owned(), text: clip(&text, OUTPUT_CHARS_MAX), place }
+        }
+    }
 }
 
 /// The fields that are `wanted`, apart from the type. A string keeps its quotes, so a wrong type shows.

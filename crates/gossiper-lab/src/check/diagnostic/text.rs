@@ -214,11 +214,12 @@ fn events(events: &[Event]) -> Vec<Row> {
         widths.filter(|&it| it <= FIELDS_WIDTH_MAX).max().unwrap_or(0)
     };
     let widths = [0, 1, 2].map(width);
-    let digits = |event: &Event| match event {
-        Event::Message { at: Some(at), .. } | Event::Fault { at: Some(at), .. } => {
-            at.to_string().len()
-        }
-        _ => 0,
+    let digits = |event: &Event| {
+        let (Event::Message { at, .. }
+        | Event::Fault { at, .. }
+        | Event::Log { at, .. }
+        | Event::Output { at, .. }) = event;
+        at.map_or(0, |it| it.to_string().len())
     };
     let digits = events.iter().map(digits).fold(4, usize::max);
     let time = |at: &Option<u64>| {

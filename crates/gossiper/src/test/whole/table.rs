@@ -7,13 +7,10 @@ use gossiper_lab::run::Results;
 use gossiper_lab::text::counted;
 use gossiper_lab::verdict::Verdict;
 
-use crate::test::outcome::{TOO_SLOW, colored, measured};
+use crate::test::outcome::{TOO_SLOW, measured};
 use crate::test::session::{self, Played};
-use crate::test::summary;
+use crate::test::summary::{ROWS, colored, height};
 
-/// The text fits a terminal of 100 by 30, together with the next prompt.
-const COLUMNS: usize = 100;
-const ROWS: usize = 29;
 /// Short names for the limits of 3d and 3e, in their order.
 const LIMITS: [&str; 3] = ["messages/op", "median", "maximum"];
 
@@ -157,9 +154,8 @@ impl Table {
         let _ = write!(text, "\n\n{word} {}, {}", failure.challenge, failure.faults());
         let report = run.folder.path().join("report.html");
         let end = format!("\nrepeat  {}\nreport  {}", results.plan.command, report.display());
-        let below: usize = end.lines().map(|it| it.chars().count().div_ceil(COLUMNS).max(1)).sum();
-        let room = ROWS.saturating_sub(text.trim_start().lines().count() + below);
-        format!("{text}\n{}\n{end}", summary::failure(results, &run.files, room))
+        let room = ROWS.saturating_sub(height(text.trim_start()) + height(&end));
+        format!("{text}\n{}\n{end}", run.files.failure(results, room))
     }
 }
 

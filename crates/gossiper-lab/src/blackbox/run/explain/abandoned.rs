@@ -126,6 +126,11 @@ impl Teller<'_> {
     fn common_end(&mut self, gap: Gap, alike: &[Gap]) {
         let traffic = self.traffic;
         if traffic.between_nodes().all(|it| it.repeated == 0) {
+            // A node may never retry, or may take any peer's acknowledgement for that of all peers.
+            if let Some(other) = traffic.sibling(gap.value, traffic.tries(gap.value, gap.link)[0]) {
+                self.message(Need::Helpful, other, "arrives at another peer");
+                self.answer(Need::Helpful, other);
+            }
             return self.fact("No node ever sent a value twice to the same node.");
         }
         let counts: Vec<usize> =
@@ -165,11 +170,6 @@ impl Teller<'_> {
     fn selective_retries(&mut self, Gap { value, link }: Gap, alike: &[Gap]) {
         let traffic = self.traffic;
         let is_own = |value, from| traffic.run.propagation.origin(value) == Some(from as u32);
-        let sibling = |value, first: &Sent<'_>| {
-            let mut others =
-                traffic.carriers(value).take_while(|it| it.at.ms <= first.at.ms + REACTION_MS);
-            others.find(|it| it.from == first.from && traffic.answer(it).is_some())
-        };
         let mut retried = Vec::new();
         for value in traffic.values().step_by(traffic.values().len().div_ceil(EXAMINED_MAX)) {
             let mut links: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -183,8 +183,8 @@ impl Teller<'_> {
         if are_own {
             self.fact("Your nodes resent values from their own clients, but no values that they forwarded.");
         }
-        if let Some(other) = sibling(value, traffic.tries(value, link)[0])
-            && is_rule(retried.iter().map(|(value, it)| sibling(*value, it).is_none()))
+        if let Some(other) = traffic.sibling(value, traffic.tries(value, link)[0])
+            && is_rule(retried.iter().map(|(value, it)| traffic.sibling(*value, it).is_none()))
         {
             self.message(Need::Decisive, other, "arrives");
             self.answer(Need::Decisive, other);
@@ -198,6 +198,13 @@ impl Teller<'_> {
 }
 
 impl<'a> Traffic<'a> {
+    /// An acknowledged message with the value that the same node sent no later than its `first` try.
+    fn sibling(&self, value: u32, first: &Sent<'_>) -> Option<&Sent<'a>> {
+        let mut others =
+            self.carriers(value).take_while(|it| it.at.ms <= first.at.ms + REACTION_MS);
+        others.find(|it| it.from == first.from && self.answer(it).is_some())
+    }
+
     /// The number of values that the link first carried between a value's first and last try.
     fn newer_values(&self, Gap { value, link }: Gap) -> usize {
         let tries = self.tries(value, link);

@@ -9,7 +9,7 @@
 //! | The value's messages were lost. | `abandoned` |
 //! | No node sent the value there. | `unsent` |
 //! | The value arrived, and reads lack it. | `unstored` |
-//! | A node hangs or crashes. | `silent` |
+//! | A node hangs, crashes, or prints a wrong line. | `silent` |
 //! | There are too many messages. | `waste` |
 //! | Values are too slow. | `limits` |
 //!
@@ -40,11 +40,12 @@ use self::traffic::Traffic;
 pub(super) use self::transcript::Transcript;
 use self::transcript::{LINE_CHARS_MAX, is_routine};
 use super::cause::Evidence;
+use super::remarks::incomplete_count;
 use super::{Files, Results, Run};
 use crate::challenge::Challenge;
 use crate::check::diagnostic::body::clip;
 use crate::figures::Figures;
-use crate::verdict::Verdict;
+use crate::verdict::{self, Judgement, Verdict};
 
 /// The file in a run's folder that the report takes the evidence from.
 pub(crate) const EVIDENCE_FILE: &str = "evidence.txt";
@@ -59,6 +60,8 @@ pub(super) struct Examiner<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Explanation {
     failure: Story,
+    /// The reasons that the rows of a lost value show better, each with its shorter form, if any.
+    abridged: Vec<(String, Option<String>)>,
     pub(super) limits: Option<Limits>,
 }
 
@@ -107,7 +110,12 @@ impl<'a> Examiner<'a> {
     }
 
     /// Explains an invalid run, whose first reason names the value `example`.
-    pub(super) fn failure(&self, evidence: &Evidence<'_>, example: Option<u32>) -> Explanation {
+    pub(super) fn failure(
+        &self,
+        judgement: &Judgement,
+        evidence: &Evidence<'_>,
+        example: Option<u32>,
+    ) -> Explanation {
         let (run, traffic) = (self.run, self.traffic());
         let place = |name: &str| run.config.nodes.iter().position(|it| it == name);
         let mistakes = run.misconducts.list();
@@ -126,7 +134,7 @@ impl<'a> Examiner<'a> {
             // An invalid answer to a client doesn't explain a value that got stuck between nodes.
             let is_harmless = mistakes.iter().all(|it| !it.is_fatal()) && unanswered.is_none();
             let loss = loss().filter(|_| is_harmless);
-            loss.map_or_else(|| traffic.with_last_lines(node).story, |it| it.story)
+            loss.map_or_else(|| traffic.mistake(node), |it| it.story)
         } else if let Some(hanging) = hanging {
             traffic.silence(hanging.node, traffic.time((hanging.since, 0)).ms)
         } else if let Some(loss) =
@@ -144,7 +152,11 @@ impl<'a> Examiner<'a> {
         if let Some(node) = run.first_traceback {
             failure.log = (Some(traffic.name(node).to_owned()), Vec::new());
         }
-        Explanation { failure, limits: None }
+        let (gaps, values) = (evidence.gaps, evidence.spreads.len());
+        let list = verdict::lost_text(judgement, &run.history).map(|it| (it, None));
+        let count = Some(incomplete_count(gaps, values) + ".");
+        let by_node = run.incomplete_text(gaps, values).map(|it| (it, count));
+        Explanation { failure, abridged: list.into_iter().chain(by_node).collect(), limits: None }
     }
 }
 
@@ -159,18 +171,18 @@ impl Explanation {
         };
         let has_loss = results.figures.valid == Verdict::Invalid && !story.headline.is_empty();
         for (place, reason) in results.reasons.iter().enumerate() {
+            let reason = match self.abridged.iter().find(|it| has_loss && it.0 == *reason) {
+                Some((_, None)) => continue,
+                Some((_, Some(shorter))) => shorter,
+                None => reason,
+            };
             let (sentence, quoted) = reason.split_once('\n').unwrap_or((reason, ""));
             let is_told = |it: &String| !it.is_empty() && sentence.ends_with(it);
-            // The rows show a lost value better than Maelstrom's list does.
-            let is_list = has_loss && sentence.contains(" lost: ");
             let is_measured = self.limits.as_ref().is_some_and(|it| it.has_headline(sentence));
-            if is_told(&story.headline) || is_list || is_measured {
+            if is_told(&story.headline) || is_measured {
                 continue;
             }
             let sentence = match quoted {
-                "" if has_loss && sentence.contains(" never reached every node:") => {
-                    format!("{}.", sentence.split(':').next().unwrap_or(sentence))
-                }
                 "" => sentence.to_owned(),
                 _ => story.quote(sentence, quoted, place == 0).to_owned(),
             };

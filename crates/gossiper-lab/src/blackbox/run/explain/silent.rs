@@ -4,6 +4,7 @@ use super::rows::Teller;
 use super::story::{Need, Story};
 use super::traffic::{Sent, Traffic, node};
 use super::transcript::LAST_LINES;
+use crate::check::diagnostic::{Event, body};
 use crate::text::cut;
 
 /// The rows before and after the node's last answer.
@@ -37,6 +38,7 @@ impl Traffic<'_> {
         let rows = rows.chain(before.iter().rev().take(BEFORE_MAX).map(|it| (Need::Helpful, *it)));
         let is_set_up =
             |it: &Sent<'_>| it.kind.starts_with("init") || it.kind.starts_with("topology");
+        let mut fault = None;
         for (need, message) in rows.filter(|it| !is_set_up(it.1)) {
             let is_copy =
                 !message.values.is_empty() && message.fresh == 0 && message.arrived.is_some();
@@ -44,7 +46,7 @@ impl Traffic<'_> {
             let remarks: Vec<_> = remarks.iter().filter(|it| it.0).map(|it| it.1).collect();
             teller.message(need, message, &remarks.join(", "));
             if let Some(link) = message.link().filter(|_| message.dropped.is_some()) {
-                teller.faults(link, message.at.ms, message.at.ms);
+                fault = fault.or_else(|| teller.faults(link, message.at.ms, message.at.ms));
             }
         }
         teller.answer(Need::Decisive, request);
@@ -96,7 +98,31 @@ impl Traffic<'_> {
         teller.story
     }
 
-    pub(super) fn with_last_lines(&self, node: usize) -> Teller<'_> {
+    /// Shows the line with the run's first mistake, and the request before that line.
+    pub(super) fn mistake(&self, culprit: usize) -> Story {
+        let mut teller = self.with_last_lines(culprit);
+        let Some((stamp, line)) = &self.run.transcript.mistake else { return teller.story };
+        let at = self.time(*stamp);
+        let mut row = body::printed(Some(at.ms), self.name(culprit), line, &str::to_owned);
+        let mut receiver = None;
+        if let Event::Message { to, fate, .. } = &mut row {
+            *fate = Some("wrong".to_owned());
+            receiver = self.run.config.address(to, self.run.clients.len());
+        }
+        // An answer to a client belongs to the request of that client.
+        let client = receiver.filter(|&it| node(it).is_none());
+        let request = self
+            .inbox(culprit)
+            .rfind(|it| it.arrived < Some(at) && client.is_none_or(|client| client == it.from));
+        if let Some(request) = request.filter(|_| self.run.transcript.full_since.is_none()) {
+            teller.shows_ids = true;
+            teller.message(Need::Helpful, request, "");
+        }
+        teller.story.events.push((at, Need::Decisive, row));
+        teller.story
+    }
+
+    fn with_last_lines(&self, node: usize) -> Teller<'_> {
         let mut teller = Teller::new(self, None);
         let log = &self.run.transcript.logs[node];
         let lines = log.iter().skip(log.len().saturating_sub(LAST_LINES)).map(|it| it.1.clone());

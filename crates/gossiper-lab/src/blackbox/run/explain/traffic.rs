@@ -73,6 +73,40 @@ pub(super) struct Traffic<'a> {
 
 impl<'a> Traffic<'a> {
     pub(super) fn of(run: &'a Run) -> Self {
+        let traffic = Self::with_replies(run, &[]);
+        match &traffic.echoing_kinds()[..] {
+            [] => traffic,
+            kinds => Self::with_replies(run, kinds),
+        }
+    }
+
+    /// The types that acknowledge without an `in_reply_to` or a telling name, such as `got`. Their
+    /// messages never bring a new value, and return the values of a recent message of another type.
+    fn echoing_kinds(&self) -> Vec<&'a str> {
+        let is_echo = |echo: &Sent<'_>| {
+            let Some(back) = echo.link().and_then(|it| self.links.get(&(it.1, it.0))) else {
+                return false;
+            };
+            let earlier = &back[..back.partition_point(|&it| self.messages[it].at < echo.at)];
+            earlier
+                .iter()
+                .rev()
+                .take(UNMATCHED_MAX)
+                .map(|&it| &self.messages[it])
+                .any(|it| !it.is_reply && it.kind != echo.kind && it.values == echo.values)
+        };
+        let mut kinds: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for message in self.between_nodes().filter(|it| !it.is_reply && !it.values.is_empty()) {
+            kinds.entry(message.kind).or_default().push(message);
+        }
+        kinds.retain(|_, all| {
+            all.iter().all(|it| it.fresh == 0) && is_rule(all.iter().map(|it| is_echo(it)))
+        });
+        kinds.into_keys().collect()
+    }
+
+    /// Builds the index. Messages of these types count as replies, whatever their fields say.
+    fn with_replies(run: &'a Run, reply_kinds: &[&str]) -> Self {
         let values = run.history.broadcasts();
         let mut traffic = Self {
             run,
@@ -98,7 +132,7 @@ impl<'a> Traffic<'a> {
                 kind,
                 body,
                 msg_id: payload.msg_id,
-                is_reply: payload.is_reply,
+                is_reply: payload.is_reply || reply_kinds.contains(&kind),
                 at: traffic.time(record.sent),
                 arrived: record.arrived.map(|it| traffic.time(it)),
                 dropped: record.dropped,

@@ -44,6 +44,8 @@ pub(in crate::blackbox::run) struct Transcript {
     pub(super) reads: Vec<Vec<(Stamp, usize)>>,
     /// For each node and value, the number of answers up to the last answer with that value.
     shown: Vec<Vec<u32>>,
+    /// The line with the run's first mistake, such as an answer that lacks a field.
+    pub(super) mistake: Option<(Stamp, Vec<u8>)>,
     /// When the first message was left out.
     pub(super) full_since: Option<Instant>,
     pub(in crate::blackbox::run) bytes_left: usize,
@@ -57,6 +59,7 @@ impl Transcript {
             logs: vec![VecDeque::new(); nodes],
             reads: vec![Vec::new(); nodes],
             shown: vec![Vec::new(); nodes],
+            mistake: None,
             full_since: None,
             bytes_left: BYTES_MAX,
             events: 0,
@@ -92,6 +95,10 @@ impl Transcript {
                 Transition::Sent | Transition::Held | Transition::Resumed => {}
             }
         }
+    }
+
+    pub(in crate::blackbox::run) fn on_mistake(&mut self, at: Instant, line: &[u8]) {
+        self.mistake = Some((self.stamp(at), line.to_vec()));
     }
 
     /// A node has returned these values. Clients have broadcast the values below `end`.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::lost::Gap;
 use super::rows::Teller;
 use super::story::{Need, span};
-use super::traffic::{Sent, Traffic, is_rule, node};
+use super::traffic::{REACTION_MS, Sent, Traffic, is_rule, node, tally};
 use super::unstored::LOG_MS;
 use crate::text::counted;
 
@@ -41,7 +41,18 @@ impl Teller<'_> {
             it.values.iter().any(|value| origin(value) != node(it.from))
         };
         let length = traffic.path(value, link.0).len();
-        if length > 1 && !traffic.between_nodes().any(is_relay) {
+        if is_rule(alike.iter().map(|it| traffic.burst(it.value).len() > 1))
+            && let burst @ [first, _, ..] = &traffic.burst(value)[..]
+            && let Some((sender, receiver)) = first.link()
+        {
+            burst.iter().take(ELSEWHERE_MAX).for_each(|it| self.message(Need::Decisive, it, ""));
+            self.fact(format!(
+                "{} sent {} copies of value {value} at once, all to {}. The other lost values also went to one peer several times.",
+                traffic.name(sender),
+                burst.len(),
+                traffic.name(receiver)
+            ));
+        } else if length > 1 && !traffic.between_nodes().any(is_relay) {
             self.fact("Your nodes send only their own clients' values: no node sends on what it gets from a node.");
             self.story.advice.push(RELAY);
         } else if let Some(fanout) = traffic.random_fanout() {
@@ -196,6 +207,18 @@ impl Teller<'_> {
 }
 
 impl<'a> Traffic<'a> {
+    /// Of a value's first messages, which left together, those on the link that has most of them.
+    fn burst(&self, value: u32) -> Vec<&Sent<'a>> {
+        let Some(first) = self.carriers(value).next() else { return Vec::new() };
+        let together = || {
+            let early =
+                self.carriers(value).take_while(|it| it.at.ms < first.at.ms + REACTION_MS / 2);
+            early.filter(|it| it.from == first.from && it.values == first.values)
+        };
+        let link = tally(together().map(Sent::link))[0].0;
+        together().filter(|it| it.link() == link).collect()
+    }
+
     fn last_offer(&self, from: usize) -> Option<&Sent<'a>> {
         self.messages.iter().rfind(|it| node(it.from) == Some(from) && !it.values.is_empty())
     }

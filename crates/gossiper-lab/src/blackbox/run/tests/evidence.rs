@@ -19,6 +19,7 @@ enum Mistake {
     KeepsThreeValues,
     WaitsForFullBatches,
     SkipsAPeer,
+    SendsAllCopiesToOnePeer,
     IgnoresPeers,
     IgnoresLowerValues,
     ForgetsOldValues,
@@ -36,6 +37,8 @@ enum Format {
     Rpc,
     /// Messages have a counter beside nested values, and acknowledgements echo the values.
     Echo,
+    /// The same, but the type of an acknowledgement has no word such as "ack" or "ok".
+    Unnamed,
     /// Values are shifted out of their range.
     Opaque,
 }
@@ -83,7 +86,7 @@ impl Node {
         let (mistake, now) = (self.mistake, self.memory.now);
         let tries_max = match mistake {
             _ if !may_retry => 1,
-            Mistake::NeverRetries => 1,
+            Mistake::NeverRetries | Mistake::SendsAllCopiesToOnePeer => 1,
             Mistake::GivesUp => 3,
             Mistake::IgnoresAcks => 6,
             _ => u32::MAX,
@@ -116,11 +119,15 @@ impl Node {
             let shifted: Vec<i64> = values.iter().map(|it| it + 1000).collect();
             let body = match self.format {
                 Format::Rpc => json!({"type": "share", "msg_id": id, "values": values}),
-                Format::Echo => json!({"type": "share", "n": id % 20, "data": {"values": values}}),
+                Format::Echo | Format::Unnamed => {
+                    json!({"type": "share", "n": id % 20, "data": {"values": values}})
+                }
                 Format::Opaque => json!({"type": "share", "msg_id": id, "values": shifted}),
             };
             self.batches.push(values);
-            self.send(&peer, &body, out);
+            let last = self.memory.peers.last();
+            let last = last.filter(|_| mistake == Mistake::SendsAllCopiesToOnePeer);
+            self.send(last.unwrap_or(&peer), &body, out);
         }
     }
 }
@@ -142,7 +149,8 @@ impl Program for Node {
                 let Memory { name, peers, .. } = &mut self.memory;
                 *name = body["node_id"].as_str().unwrap().into();
                 *peers = serde_json::from_value(body["node_ids"].clone()).unwrap();
-                peers.retain(|it| (it == "n0") != (name == "n0"));
+                let is_star = self.mistake != Mistake::SendsAllCopiesToOnePeer;
+                peers.retain(|it| it != name && (!is_star || it == "n0" || name == "n0"));
                 peers.retain(|it| it != "n2" || self.mistake != Mistake::SkipsAPeer);
             }
             "topology" => {}
@@ -153,8 +161,10 @@ impl Program for Node {
             "broadcast" => self.learn(body["message"].as_i64().unwrap(), src),
             "share" => {
                 values.iter().for_each(|value| self.learn(value % 1000, src));
-                if self.format == Format::Echo {
-                    answer = json!({"type": "ack", "values": values});
+                match self.format {
+                    Format::Echo => answer = json!({"type": "ack", "values": values}),
+                    Format::Unnamed => answer = json!({"type": "got", "values": values}),
+                    Format::Rpc | Format::Opaque => {}
                 }
             }
             _ => {
@@ -258,19 +268,58 @@ fn each_way_to_lose_a_value_gets_its_own_fact_and_no_other() {
         (Mistake::KeepsThreeValues, early, "had sent 3 newer values"),
         (Mistake::WaitsForFullBatches, None, "fewer than 4 values"),
         (Mistake::SkipsAPeer, None, "No node ever sent n2 a value"),
+        (Mistake::SendsAllCopiesToOnePeer, None, "to one peer several times"),
         (Mistake::IgnoresPeers, None, "reads show none of them"),
         (Mistake::IgnoresLowerValues, early, "arrived after a higher value"),
         (Mistake::ForgetsOldValues, None, "at most 10 in one read"),
         (Mistake::ReadsTakeTheValues, None, "in exactly one read"),
         (Mistake::Deadlocks, None, "no answer"),
     ];
-    for format in [Format::Rpc, Format::Echo] {
+    for format in [Format::Rpc, Format::Echo, Format::Unnamed] {
         for (mistake, cut, _) in cases {
             let screen = screen(&finish(run(cut), mistake, format));
             let told: Vec<_> =
                 cases.iter().filter(|it| says(&screen, it.2)).map(|it| it.0).collect();
             assert_eq!(told, [mistake], "{format:?}:\n{screen}");
         }
+    }
+}
+
+#[test]
+fn a_wrong_line_stands_below_the_request_before_it() {
+    let cases: [(Behavior, _); 3] = [
+        (
+            |memory, src, body| {
+                let mut sent = straight(memory, src, body);
+                let fields = sent[0].1.as_object_mut().unwrap();
+                let values = fields.remove("messages");
+                fields.extend(values.map(|it| ("values".to_owned(), it)));
+                sent
+            },
+            ["c0 -> n0 read", "n0 -> c0 read_ok values=["],
+        ),
+        (
+            |memory, src, body| match body["type"] == "broadcast" {
+                true => vec![(src.to_owned(), json!({"type": "broadcast_ok", "msg_id": 77}))],
+                false => straight(memory, src, body),
+            },
+            ["c0 -> n0 broadcast", "n0 -> c0 broadcast_ok msg_id=77 wrong"],
+        ),
+        (
+            |memory, src, body| {
+                let mut sent = straight(memory, src, body);
+                sent.extend((body["type"] == "broadcast").then(|| ("n9".to_owned(), body.clone())));
+                sent
+            },
+            ["c0 -> n0 broadcast", "n0 -> n9 broadcast message=0"],
+        ),
+    ];
+    for (behavior, rows) in cases {
+        let mut cluster = Cluster::new(RunConfig { concurrency: 1, ..config(1) }, behavior);
+        cluster.play_until(Instant(u64::MAX));
+        let screen = screen(&cluster.run.finish(About::default()));
+        let shown = screen.lines().zip(rows).filter(|(line, row)| says(line, row));
+        assert_eq!(shown.count(), rows.len(), "{screen}");
     }
 }
 
@@ -300,8 +349,10 @@ fn the_parts_of_the_messages_add_up_and_a_star_is_never_told_to_be_a_tree() {
         (Mistake::SendsEmptyBatches, "`share` without any value"),
         (Mistake::NeverRetries, "in a message of its own"),
     ] {
-        let formats = if mistake == Mistake::RetriesEarly { 3 } else { 1 };
-        for format in [Format::Echo, Format::Rpc, Format::Opaque].into_iter().take(formats) {
+        let formats = if mistake == Mistake::RetriesEarly { 4 } else { 2 };
+        for format in
+            [Format::Echo, Format::Unnamed, Format::Rpc, Format::Opaque].into_iter().take(formats)
+        {
             let finished = finish(crowded_run(), mistake, format);
             let screen = screen(&finished);
 

@@ -6,8 +6,8 @@ use serde_json::Value as Json;
 
 use super::context::Context;
 use crate::check::code::focus::place;
-use crate::check::diagnostic::body::{self, NAME_CHARS_MAX, OUTPUT_CHARS_MAX, clip, is_id};
-use crate::check::diagnostic::{Event, Excerpt, Place};
+use crate::check::diagnostic::body::{self, NAME_CHARS_MAX, clip, is_id};
+use crate::check::diagnostic::{Event, Excerpt};
 use crate::check::tasks::message::{End, Id, Message, Moment, Node, Role, names};
 use crate::check::tasks::run::Breach;
 use crate::check::tasks::scenario::Faults;
@@ -153,34 +153,12 @@ impl<'a> Story<'a> {
         let (moment, node, what) = self.breach.violation.untraced.as_deref()?;
         let at = Some(moment.at.as_millis() as u64);
         let event = match what {
-            Untraced::Printed(line) => self.printed(at, *node, line),
+            Untraced::Printed(line) => body::printed(at, &node.to_string(), line, self.abridge),
             Untraced::Read => {
                 Event::Fault { at, text: format!("From here on, {node} answers nothing.") }
             }
         };
         Some((*moment, event))
-    }
-
-    /// A line that the network has refused. A message with a wrong address gets the row of a message.
-    fn printed(&self, at: Option<u64>, node: Node, line: &[u8]) -> Event {
-        let (json, place): (Json, _) =
-            (serde_json::from_slice(line).unwrap_or_default(), Place::default());
-        let names = [&json["src"], &json["dest"], &json["body"]["type"]];
-        match names.map(|it| Some(clip(it.as_str()?, NAME_CHARS_MAX))) {
-            [Some(from), Some(to), Some(kind)] => {
-                let fields = body::fields(&json["body"], |_, _| true, "", self.abridge);
-                Event::Message { at, from, to, kind, fields, fate: None, place, is_wrong: true }
-            }
-            _ => {
-                let text = (self.abridge)(String::from_utf8_lossy(line).trim_end());
-                Event::Output {
-                    at,
-                    from: node.to_string(),
-                    text: clip(&text, OUTPUT_CHARS_MAX),
-                    place,
-                }
-            }
-        }
     }
 }
 
