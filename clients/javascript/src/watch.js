@@ -42,6 +42,7 @@ export class Watch {
   silence = SILENCE;
   /** When that time is over, by `performance.now()`, even if the caller stops reading. */
   freshUntil = -Infinity;
+  #wasRefused = false;
   #nodes;
   #replica;
   #stop = new AbortController();
@@ -198,14 +199,20 @@ export class Watch {
   #fail(url, error) {
     this.#nodes.check(this.#stop.signal);
     this.#failed = url;
+    this.#wasRefused &&= this.outage.failures > 0;
     if (!(error instanceof RefusedError)) return this.outage.fail(url, error);
     if (error.status === 400 && this.#replica.position) {
       // An older node may not understand the position, and the stream also works without it.
       this.#replica.position = "";
       return;
     }
+    if (!this.outlastsRefusals) return this.outage.fail(url, error);
     const passing = new UnavailableError(`${url}: ${error.message}`);
-    this.outage.fail(url, this.outlastsRefusals ? passing : error);
+    // An outage warns only of its first failure. After a revocation, that is the stream's end.
+    const isNews = this.outage.failures > 0 && !this.#wasRefused;
+    if (isNews) this.#nodes.warn(`${passing.message}; reconnecting`);
+    this.#wasRefused = true;
+    this.outage.fail(url, passing);
   }
 
   /** @param {string} url */

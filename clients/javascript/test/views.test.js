@@ -105,12 +105,15 @@ test("a key stays if only its renewal has missed the node", async (cluster) => {
 test("a view outlasts the revocation of its token", async (cluster) => {
   const node = await cluster.newestNode("--token-file", cluster.write("tokens", "abc"));
   await assert.rejects(cluster.client(node).topic("t").view(), { status: 401 });
-  const view = await cluster.client(node, { token: "abc" }).topic("t").view();
+  let refusals = 0;
+  const onWarning = (warning) => (refusals += warning.includes("HTTP 401"));
+  const view = await cluster.client(node, { token: "abc", onWarning }).topic("t").view();
   for (const token of ["other", "abc"]) {
     cluster.write("tokens", token);
     node.process.kill("SIGHUP");
-    await waitUntil(() => view.isCurrent === (token === "abc"));
+    await waitUntil(() => view.isCurrent === (token === "abc") && refusals > 0);
   }
+  assert.equal(refusals, 1);
 });
 
 test("a view starts from its cache without a node", async (cluster) => {

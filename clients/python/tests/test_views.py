@@ -121,7 +121,7 @@ def test_a_key_stays_if_only_its_renewal_has_missed_the_node(cluster):
     assert change.expired
 
 
-def test_a_view_outlasts_the_revocation_of_its_token(cluster):
+def test_a_view_outlasts_the_revocation_of_its_token(cluster, caplog):
     tokens = cluster.folder / "tokens"
     tokens.write_text("abc")
     node = cluster.node(f"--token-file={tokens}", program=NEWEST)
@@ -132,6 +132,8 @@ def test_a_view_outlasts_the_revocation_of_its_token(cluster):
         tokens.write_text(token)
         node.process.send_signal(signal.SIGHUP)
         wait_until(lambda token=token: view.is_current == (token == "abc"))
+        wait_until(lambda: "HTTP 401" in caplog.text)
+    assert caplog.text.count("HTTP 401") == 1
 
 
 def test_a_view_starts_from_its_cache_without_a_node(cluster):

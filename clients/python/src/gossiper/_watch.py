@@ -55,6 +55,7 @@ class Watch:
         self.rests_until = -math.inf
         """Until then, the caller needs neither ticks nor heartbeats while the replica is idle."""
         self._is_resting = False
+        self._was_refused = False
         self._nodes, self._replica = nodes, replica
         self._connection: Connection | None = None
         self._status = WORST
@@ -197,9 +198,14 @@ class Watch:
             # An older node may not understand the position, and the stream also works without it.
             self._replica.position = ""
             return
+        self._was_refused &= self.outage.failures > 0
         if self.outlasts_refusals and isinstance(error, RefusedError):
             self._nodes.avoid(url)
             error = UnavailableError(f"{url}: {error}")
+            # An outage logs only its first failure. After a revocation, that is the stream's end.
+            if self.outage.failures and not self._was_refused:
+                log.warning("%s; reconnecting", error)
+            self._was_refused = True
         self.outage.fail(url, error)
 
     async def _connect(self, url: str) -> Status:
