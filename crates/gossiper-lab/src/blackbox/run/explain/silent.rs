@@ -98,7 +98,7 @@ impl Traffic<'_> {
         teller.story
     }
 
-    /// Shows the line with the run's first mistake, and the request before that line.
+    /// Shows the line with the run's first mistake, and the client's request that the line answers.
     pub(super) fn mistake(&self, culprit: usize) -> Story {
         let mut teller = self.with_last_lines(culprit);
         let Some((stamp, line)) = &self.run.transcript.mistake else { return teller.story };
@@ -109,11 +109,10 @@ impl Traffic<'_> {
             *fate = Some("wrong".to_owned());
             receiver = self.run.config.address(to, self.run.clients.len());
         }
-        // An answer to a client belongs to the request of that client.
+        // A client has one open request. Any other line may follow a timer, a reply, or a probe.
         let client = receiver.filter(|&it| node(it).is_none());
-        let request = self
-            .inbox(culprit)
-            .rfind(|it| it.arrived < Some(at) && client.is_none_or(|client| client == it.from));
+        let request =
+            self.inbox(culprit).rfind(|it| it.arrived < Some(at) && client == Some(it.from));
         if let Some(request) = request.filter(|_| self.run.transcript.full_since.is_none()) {
             teller.shows_ids = true;
             teller.message(Need::Helpful, request, "");

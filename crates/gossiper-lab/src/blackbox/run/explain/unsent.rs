@@ -47,7 +47,7 @@ impl Teller<'_> {
         {
             burst.iter().take(ELSEWHERE_MAX).for_each(|it| self.message(Need::Decisive, it, ""));
             self.fact(format!(
-                "{} sent {} copies of value {value} at once, all to {}. The other lost values also went to one peer several times.",
+                "{} sent {} copies of value {value} to {} at once. The other lost values also went to one peer several times.",
                 traffic.name(sender),
                 burst.len(),
                 traffic.name(receiver)
@@ -207,7 +207,7 @@ impl Teller<'_> {
 }
 
 impl<'a> Traffic<'a> {
-    /// Of a value's first messages, which left together, those on the link that has most of them.
+    /// Of a value's first messages, which left together, those on the only link that has several.
     fn burst(&self, value: u32) -> Vec<&Sent<'a>> {
         let Some(first) = self.carriers(value).next() else { return Vec::new() };
         let together = || {
@@ -215,8 +215,13 @@ impl<'a> Traffic<'a> {
                 self.carriers(value).take_while(|it| it.at.ms < first.at.ms + REACTION_MS / 2);
             early.filter(|it| it.from == first.from && it.values == first.values)
         };
-        let link = tally(together().map(Sent::link))[0].0;
-        together().filter(|it| it.link() == link).collect()
+        match tally(together().map(Sent::link))[..] {
+            [(link, _)] | [(link, _), (_, 1), ..] => {
+                together().filter(|it| it.link() == link).collect()
+            }
+            // A node that repeats itself to several peers does that on purpose.
+            _ => Vec::new(),
+        }
     }
 
     fn last_offer(&self, from: usize) -> Option<&Sent<'a>> {

@@ -286,8 +286,8 @@ fn each_way_to_lose_a_value_gets_its_own_fact_and_no_other() {
 }
 
 #[test]
-fn a_wrong_line_stands_below_the_request_before_it() {
-    let cases: [(Behavior, _); 3] = [
+fn a_wrong_line_is_shown_and_only_a_wrong_answer_follows_a_request() {
+    let cases: [(Behavior, &[&str]); 3] = [
         (
             |memory, src, body| {
                 let mut sent = straight(memory, src, body);
@@ -296,14 +296,14 @@ fn a_wrong_line_stands_below_the_request_before_it() {
                 fields.extend(values.map(|it| ("values".to_owned(), it)));
                 sent
             },
-            ["c0 -> n0 read", "n0 -> c0 read_ok values=["],
+            &["c0 -> n0 read", "n0 -> c0 read_ok values=["],
         ),
         (
             |memory, src, body| match body["type"] == "broadcast" {
                 true => vec![(src.to_owned(), json!({"type": "broadcast_ok", "msg_id": 77}))],
                 false => straight(memory, src, body),
             },
-            ["c0 -> n0 broadcast", "n0 -> c0 broadcast_ok msg_id=77 wrong"],
+            &["c0 -> n0 broadcast", "n0 -> c0 broadcast_ok msg_id=77 wrong"],
         ),
         (
             |memory, src, body| {
@@ -311,7 +311,7 @@ fn a_wrong_line_stands_below_the_request_before_it() {
                 sent.extend((body["type"] == "broadcast").then(|| ("n9".to_owned(), body.clone())));
                 sent
             },
-            ["c0 -> n0 broadcast", "n0 -> n9 broadcast message=0"],
+            &["n0 -> n9 broadcast message=0"],
         ),
     ];
     for (behavior, rows) in cases {
@@ -321,6 +321,19 @@ fn a_wrong_line_stands_below_the_request_before_it() {
         let shown = screen.lines().zip(rows).filter(|(line, row)| says(line, row));
         assert_eq!(shown.count(), rows.len(), "{screen}");
     }
+}
+
+#[test]
+fn copies_for_several_peers_do_not_hide_a_missing_relay() {
+    let mut cluster = Cluster::new(RunConfig { rate_hz: 1.0, ..config(4) }, |memory, src, body| {
+        let mut sent = straight(memory, src, body);
+        sent.retain(|(dest, _)| Some(dest) != memory.peers.last());
+        sent.extend(sent.clone().into_iter().filter(|(dest, _)| dest.starts_with('n')));
+        sent
+    });
+    cluster.play_until(Instant(u64::MAX));
+    let screen = screen(&cluster.run.finish(About::default()));
+    assert!(says(&screen, "didn't send it") && !says(&screen, "copies"), "{screen}");
 }
 
 #[test]
