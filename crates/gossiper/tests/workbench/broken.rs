@@ -6,6 +6,9 @@ use serde_json::json;
 
 use crate::command::{Check, Finished, Running};
 
+/// For tests that count the reasons. On a slow machine, a late message can arrive during a probe, which adds a reason.
+const NO_PROBES: [&str; 1] = ["--no-probes"];
+
 /// Checks the number of messages of nodes whose fault concerns no message.
 fn expect_straight(run: &Finished) {
     let messages = 4 * run.count("set/attempted");
@@ -67,7 +70,7 @@ fn values_that_were_known_and_are_missing_are_lost() -> Check {
 fn what_reads_must_not_return_is_named() -> Check {
     // Only n3 repeats a value, so there is exactly one.
     let kinds = ["twice-reads --only n3", "inventor"];
-    let runs = kinds.map(|kind| Running::small(kind, &[]));
+    let runs = kinds.map(|kind| Running::small(kind, &NO_PROBES));
     Box::new(move || {
         let [twice, inventor] = runs.map(Running::finish);
         twice.expect(0, true);
@@ -76,7 +79,7 @@ fn what_reads_must_not_return_is_named() -> Check {
         inventor.expect(0, true);
         inventor.expect_reason(&["1 value was read before any client had broadcast it: -1."]);
         for run in [twice, inventor] {
-            assert_eq!(run.reasons_of_the_program().len(), 1, "{run}");
+            assert_eq!(run.reasons().len(), 1, "{run}");
             assert_eq!(run.count("set/stable"), run.count("set/attempted"), "{run}");
             expect_straight(&run);
         }
@@ -105,7 +108,7 @@ fn answers_that_are_none_are_caught() -> Check {
 
 fn messages_that_cannot_be_carried_are_caught() -> Check {
     let kinds = ["prose --only n3", "stranger --only n3", "impostor --only n3"];
-    let runs = kinds.map(|kind| Running::small(kind, &[]));
+    let runs = kinds.map(|kind| Running::small(kind, &NO_PROBES));
     Box::new(move || {
         let [prose, stranger, impostor] =
             runs.map(|run| run.finish_with(|run| run.count("set/attempted") > 20));
@@ -122,7 +125,7 @@ fn messages_that_cannot_be_carried_are_caught() -> Check {
         // A node that wrote nothing to stderr isn't shown.
         assert!(!stranger.stdout.contains("From the stderr"), "{stranger}");
         for run in [&prose, &stranger] {
-            assert_eq!(run.reasons_of_the_program().len(), 1, "{run}");
+            assert_eq!(run.reasons().len(), 1, "{run}");
             assert_eq!(run.count("set/lost"), 0);
             expect_straight(run);
         }

@@ -257,20 +257,15 @@ impl Finished {
     /// Checks that the run is valid and has no reasons.
     pub(crate) fn expect_valid(&self) {
         self.expect(0, true);
-        assert_eq!(self.reasons_of_the_program(), [""; 0], "{self}");
+        let mut reasons = self.reasons();
+        // A node that is late sends its messages during a probe, as if the probe had caused them.
+        reasons.retain(|it| !(self.was_late() && it.starts_with("The nodes seem to contact each")));
+        assert_eq!(reasons, [""; 0], "{self}");
         let set = &self.results()["set"];
         assert_eq!(set["stable"], set["attempted"], "{self}");
         for nothing in ["lost", "never_read", "duplicated", "orphaned"] {
             assert_eq!(set[nothing], 0, "{nothing}: {self}");
         }
-    }
-
-    /// The reasons without the one that a slow machine can cause: a node that is late sends its messages during a probe, as if
-    /// the probe had caused them.
-    pub(crate) fn reasons_of_the_program(&self) -> Vec<String> {
-        let mut reasons = self.reasons();
-        reasons.retain(|it| !(self.was_late() && it.starts_with("The nodes seem to contact each")));
-        reasons
     }
 
     /// Checks that one of the reasons contains all these texts.
