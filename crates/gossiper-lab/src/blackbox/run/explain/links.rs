@@ -58,7 +58,8 @@ impl Teller<'_> {
         let pace = traffic.rounds().map(|Rounds { interval, size, .. }| {
             let (size, interval) =
                 (counted(size as usize, "message"), span(interval.as_millis() as u64));
-            format!(" A busy node sends {size} every {interval}.")
+            // The node may send many more messages between its rounds, as a hybrid does along its tree.
+            format!(" A busy node sends a round of {size} every {interval}.")
         });
         self.fact(format!(
             "The {nodes} nodes use {}, {shape}.{}",

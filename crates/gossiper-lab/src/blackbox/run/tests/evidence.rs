@@ -500,6 +500,12 @@ fn the_parts_of_the_messages_add_up_and_a_star_is_never_told_to_be_a_tree() {
 }
 
 #[test]
+fn the_messages_of_a_timer_are_called_a_round() {
+    let screen = screen(&finish(run(None), Mistake::SendsOneValuePerSecond, Format::Rpc));
+    assert!(says(&screen, "A busy node sends a round of 3 messages every 1.0 s."), "{screen}");
+}
+
+#[test]
 fn waste_delays_and_hangs_show_what_the_rows_alone_do_not() {
     let run = |nodes, rate_hz| {
         let latency = Latency { mean_ms: 100, distribution: Distribution::Constant };
