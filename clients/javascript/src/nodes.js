@@ -1,21 +1,17 @@
 // Sends requests to one node until it fails or is isolated, and then to another.
 
-import { KNOWN_FOR, choose } from "./choice.js";
+import { KNOWN_FOR, REFUSED, choose } from "./choice.js";
 import { Credentials } from "./credentials.js";
-import { milliseconds, search } from "./encoding.js";
-import {
-  ConflictError,
-  GossiperError,
-  RefusedError,
-  UnavailableError,
-  isDenial,
-} from "./errors.js";
+import { decoder, milliseconds, search } from "./encoding.js";
+import { GossiperError, RefusedError, UnavailableError, isDenial } from "./errors.js";
+import { codeOf, describe, errorOf, mayHaveApplied, pages } from "./failures.js";
 import { Probes } from "./probes.js";
 import { STRANDED_FOR, Search } from "./search.js";
 import { TIMER_MAX, onAbort } from "./signals.js";
-import { WORST, featuresOf, statusOf } from "./status.js";
+import { featuresOf, statusOf } from "./status.js";
 import { isUntrusted } from "./tls.js";
 import { Turns } from "./turns.js";
+import { Vigil } from "./vigil.js";
 
 export const EVENTS = "text/event-stream";
 export const BYTES = "application/octet-stream";
@@ -29,9 +25,6 @@ const LAST_LOOK = 500;
 const OPENINGS_MAX = 32;
 // A turn ends after this time, so that a hung node behind a load balancer can't take all turns.
 const OPENING_TURN = 1000;
-// The topic has used up its space. Another node would accept the write only to replicate it back.
-const INSUFFICIENT_STORAGE = 507;
-const PRECONDITION_FAILED = 412;
 export const NOT_IMPLEMENTED = 501;
 const MEMBERS = { path: "/v1/members", field: "members" };
 
@@ -57,6 +50,10 @@ const MEMBERS = { path: "/v1/members", field: "members" };
  * @property {import("./encoding.js").Query} [optional] More of the query. If a node of version 0.4
  *   refuses it, the request is sent without it.
  * @property {string} [needs] The request only goes to a node that has shown this feature.
+ * @property {number} [workMax] How long the node may work on the request, provided that it answers
+ *   probes meanwhile.
+ * @property {boolean} [isIdempotent] The write has no idempotency key, but a second copy would
+ *   change nothing.
  */
 
 /** The node lacks a feature, and has done nothing. Another one may have it. */
@@ -64,6 +61,8 @@ class TooOldError extends UnavailableError {}
 
 /** The refusals that came from nodes of version 0.4 or earlier. @type {WeakSet<object>} */
 const fromOldNodes = new WeakSet();
+/** The errors of writes that a node may have carried out. @type {WeakSet<any>} */
+const maybeApplied = new WeakSet();
 
 export class Nodes {
   /** The features in each node's last answer. @type {Map<string, string[]>} */
@@ -157,9 +156,13 @@ export class Nodes {
     return this.#isolated.has(url) && mayMove(request);
   }
 
-  /** Whether a write lacks a recent word on its node, and has a choice. @param {Request} request */
+  /**
+   * Whether a write lacks a recent word on its node, and has a choice or only one try.
+   * @param {Request} request
+   */
   #mustAsk(request) {
-    if (this.count === 1 || (request.method ?? "GET") === "GET" || !mayMove(request)) return false;
+    const hasChoice = this.count > 1 && (request.method ?? "GET") !== "GET" && mayMove(request);
+    if (mayRepeat(request) && !hasChoice) return false;
     // After a vain search, writes don't wait for the silent nodes again.
     const times = [this.#knownUntil, this.#stranded].map((it) => it.get(this.current) ?? 0);
     return performance.now() >= Math.max(...times);
@@ -182,8 +185,9 @@ export class Nodes {
         return statusOf((await this.probes.ask(url, stop.signal)).headers);
       } catch (error) {
         // If no node is better, the write meets this error, too, and reports it.
-        if (!(error instanceof UnavailableError) || isUntrusted(error)) return WORST;
-        failure = error;
+        if (!(error instanceof UnavailableError) || isUntrusted(error)) return REFUSED;
+        // Other callers share the probe's error.
+        failure = new UnavailableError(error.message, { cause: error });
         return undefined;
       }
     };
@@ -246,19 +250,37 @@ export class Nodes {
 
   /** Retries until the time is up, and at least once per node. @param {Request} request */
   async request(request) {
+    /** @type {unknown[]} */
+    const errors = [];
+    try {
+      return await this.#retry(request, errors);
+    } catch (error) {
+      // No later attempt can disprove that an earlier one was applied.
+      if (error instanceof GossiperError && [...errors, error].some((it) => maybeApplied.has(it))) {
+        error.message += ". The request may still take effect";
+      }
+      throw error;
+    }
+  }
+
+  /** Adds the error of each failed attempt to `errors`. @param {Request} request @param {unknown[]} errors */
+  async #retry(request, errors) {
     const start = performance.now();
     const end = start + (request.retryFor ?? this.retryFor);
-    const turns = request.wait ? this.#slowTurns : this.#turns;
+    const turns = request.wait || request.workMax ? this.#slowTurns : this.#turns;
     const [untrusted, tooOld, tried] = [new Set(), new Set(), new Set()];
+    /** @type {unknown} */
+    let page;
     // A node that has answered a write has the last word on it.
-    let mayRepeat = (request.method ?? "GET") === "GET";
+    let mayAskAgain = (request.method ?? "GET") === "GET";
     /** Leaves an isolated node, and returns whether to repeat the request. */
     const movesOn = async (url = "") => {
-      if (!mayRepeat || !this.#shouldLeave(url, request) || !(await this.leave(url))) return false;
-      mayRepeat = false;
+      if (!mayAskAgain || !this.#shouldLeave(url, request) || !(await this.leave(url)))
+        return false;
+      mayAskAgain = false;
       return true;
     };
-    for (let failures = 0; ;) {
+    for (;;) {
       const mustWait = turns.isFull;
       /** @type {string | undefined} */
       let url;
@@ -277,20 +299,26 @@ export class Nodes {
         if (await movesOn(url)) continue;
         return answer;
       } catch (error) {
-        if (error instanceof RefusedError && (await movesOn(url))) continue;
-        failures++;
+        if (!(error instanceof UnavailableError)) {
+          if (pages.has(error)) page = error;
+          // An isolated node can also be wrong about a missing key.
+          else if (error instanceof RefusedError && (await movesOn(url))) continue;
+          else throw error;
+        }
+        const hasTriedAll = errors.push(error) >= this.count;
         if (error instanceof TooOldError) {
           if (tooOld.add(url).size === this.count) {
             throw new RefusedError(error.message, NOT_IMPLEMENTED);
           }
-          if (failures < this.count) continue;
+          if (!hasTriedAll) continue;
         }
-        if (!(error instanceof UnavailableError) || request.retry === false || !url) throw error;
+        if (request.retry === false || !url) throw error;
+        if (maybeApplied.has(error) && !mayRepeat(request)) throw error;
+        if (hasTriedAll && page) throw page;
         if (isUntrusted(error)) untrusted.add(url);
-        if (untrusted.size === this.count) throw error;
-        if (failures >= this.count && performance.now() >= end) throw error;
+        if ((hasTriedAll && performance.now() >= end) || untrusted.size === this.count) throw error;
       }
-      await this.pause(failures, request.signal);
+      await this.pause(errors.length, request.signal);
     }
   }
 
@@ -377,13 +405,18 @@ export class Nodes {
   }
 
   /** @param {string} url @param {Request} request @returns {Promise<Answer>} */
-  #sendOnce(url, request) {
-    const { path, method, query = {}, body, headers, expects = JSON_TYPE, wait = 0 } = request;
-    const time = Math.min(this.timeout, request.timeout ?? Infinity) + wait;
+  async #sendOnce(url, request) {
+    const { path, method = "GET", query = {}, body, headers, expects, wait = 0 } = request;
+    const timeout = Math.min(this.timeout, request.timeout ?? Infinity);
+    const vigil = new Vigil(timeout, body, request.workMax ?? 0);
     // A proxy that compresses a stream can hold events back. Browsers drop this header.
     const encoding = expects === EVENTS ? { "accept-encoding": "identity" } : undefined;
-    return this.attempt(url, time, request.signal, async (signal) => {
-      const response = await this.#fetch(url + path + search(query), {
+    /** @type {Response | undefined} */
+    let response;
+    let wasSent = false;
+    const exchange = async (/** @type {AbortSignal} */ signal) => {
+      wasSent = true;
+      let answer = this.#fetch(url + path + search(query), {
         method,
         body,
         signal,
@@ -391,36 +424,84 @@ export class Nodes {
         // Following a redirect can turn a POST into a GET, which would look like a success.
         redirect: "manual",
         // Chromium repeats the preflight of each request that bypasses its cache.
-        cache: (method ?? "GET") === "GET" ? "no-store" : "default",
+        cache: method === "GET" ? "no-store" : "default",
       });
-      const { ok, status } = response;
-      const head = { status, headers: response.headers };
-      if (!ok) {
-        const refusal = await response.json().catch(() => null);
-        const [reason, code] = [refusal?.error, codeOf(refusal)];
-        if (reason) this.#observe(url, response.headers);
-        if (code && code === request.tolerates) return { ...head, body: undefined };
-        const error = errorOf(url, response, reason);
-        if (error instanceof RefusedError) error.code = code;
-        if (reason && featuresOf(response.headers).length === 0) fromOldNodes.add(error);
-        throw error;
+      if (vigil.isLong) {
+        const others = this.#urls.filter((it) => it !== url).map((it) => this.#probeOf(it));
+        answer = vigil.wait(answer, this.#probeOf(url), others);
       }
-      const type = response.headers.get("content-type")?.toLowerCase() ?? "";
-      if (expects ? !type.startsWith(expects) : status !== 204) {
-        response.body?.cancel().catch(() => {});
-        throw errorOf(url, response);
+      response = await answer;
+      return this.#read(url, request, response, vigil);
+    };
+    try {
+      return await this.attempt(url, timeout + wait, request.signal, exchange, 0, vigil.silence);
+    } catch (error) {
+      const isWrite = wasSent && method !== "GET" && error instanceof GossiperError;
+      if (isWrite && mayHaveApplied(error, response)) maybeApplied.add(error);
+      throw error;
+    }
+  }
+
+  /**
+   * Throws unless the response is a node's success.
+   * @param {string} url @param {Request} request @param {Response} response @param {Vigil} vigil
+   * @returns {Promise<Answer>}
+   */
+  async #read(url, request, response, vigil) {
+    const { expects = JSON_TYPE, field } = request;
+    const { ok, status, headers } = response;
+    const page = () => {
+      const error = errorOf(url, response);
+      this.avoid(url);
+      pages.add(error);
+      return error;
+    };
+    if (!ok) {
+      const refusal = await vigil.read(response).then(parse, () => undefined);
+      const [reason, code] = [refusal?.error, codeOf(refusal)];
+      if (typeof reason !== "string") throw page();
+      this.#observe(url, headers);
+      if (code && code === request.tolerates) return { status, headers, body: undefined };
+      const error = errorOf(url, response, reason);
+      if (error instanceof RefusedError) error.code = code;
+      if (featuresOf(headers).length === 0) fromOldNodes.add(error);
+      throw error;
+    }
+    const type = headers.get("content-type")?.toLowerCase() ?? "";
+    if (expects ? !type.startsWith(expects) : status !== 204) {
+      response.body?.cancel().catch(() => {});
+      throw page();
+    }
+    /** @type {any} */
+    let body = expects === EVENTS ? response.body?.getReader() : await vigil.read(response);
+    if (expects === JSON_TYPE) {
+      body = parse(body);
+      // Without a length, only its syntax shows that an answer has broken off.
+      if (body === undefined) throw new UnavailableError("the answer isn't valid JSON");
+      if (field && (body?.[field] ?? null) === null) throw page();
+    }
+    this.#observe(url, headers);
+    if (this.#shouldLeave(url, request)) this.#search(url);
+    if (expects === JSON_TYPE) request.check?.(body);
+    return { status, headers, body };
+  }
+
+  /**
+   * The probe succeeds with any answer other than a proxy's error.
+   * @param {string} url @returns {import("./vigil.js").Probe}
+   */
+  #probeOf(url) {
+    return async (signal) => {
+      try {
+        const { headers } = this.#credentials;
+        const init = { signal, headers, redirect: "manual", cache: "no-store" };
+        const response = await this.#fetch(url + MEMBERS.path, /** @type {RequestInit} */ (init));
+        await response.arrayBuffer();
+        return featuresOf(response.headers).length > 0 || response.status < 500;
+      } catch {
+        return false;
       }
-      this.#observe(url, response.headers);
-      if (this.#shouldLeave(url, request)) this.#search(url);
-      if (expects === EVENTS) return { ...head, body: response.body?.getReader() };
-      if (expects === JSON_TYPE) {
-        const body = await response.json();
-        if (request.field && (body?.[request.field] ?? null) === null) throw errorOf(url, response);
-        request.check?.(body);
-        return { ...head, body };
-      }
-      return { ...head, body: new Uint8Array(await response.arrayBuffer()) };
-    });
+    };
   }
 
   /** @param {string} url @param {RequestInit} request */
@@ -436,10 +517,11 @@ export class Nodes {
    * @param {string} url @param {number} time @param {AbortSignal | undefined} signal
    * @param {(signal: AbortSignal) => Promise<T>} work
    * @param {number} [spent] The part of the time that has passed already.
+   * @param {() => number} [silence] The time since the last sign of life, which restarts the limit.
    */
-  async attempt(url, time, signal, work, spent = 0) {
+  async attempt(url, time, signal, work, spent = 0, silence = () => Infinity) {
     try {
-      const result = await this.#within(time, signal, work, spent);
+      const result = await this.#within(time, signal, work, spent, silence);
       this.#failures.clear();
       return result;
     } catch (/** @type {any} */ error) {
@@ -476,15 +558,21 @@ export class Nodes {
    * @param {(signal: AbortSignal) => Promise<T>} work
    * @returns {Promise<T>}
    */
-  async #within(time, signal, work, spent = 0) {
+  async #within(time, signal, work, spent = 0, silence = () => Infinity) {
     this.check(signal);
     const left = Math.max(time - spent, Math.min(time, LAST_LOOK));
     const controller = new AbortController();
     const abort = () => controller.abort();
-    const after = (/** @type {number} */ share, /** @type {() => void} */ callback) =>
-      setTimeout(callback, Math.min(share * left, TIMER_MAX));
+    const after = (/** @type {number} */ delay, /** @type {boolean} */ isLast) =>
+      setTimeout(expire, Math.min(delay, TIMER_MAX), isLast);
     // If the process stalls beyond the first step, the second one still reads what has arrived.
-    let timer = after(0.9, () => (timer = after(0.1, abort)));
+    const expire = (/** @type {boolean} */ isLast) => {
+      const rest = 0.9 * left - silence();
+      if (rest > 0) timer = after(rest, false);
+      else if (isLast) abort();
+      else timer = after(0.1 * left, true);
+    };
+    let timer = after(0.9 * left, false);
     const stopListening = onAbort(signal, abort);
     this.#running.add(controller);
     try {
@@ -521,41 +609,16 @@ function baseOf(url) {
   return new URL(url, page).href.replace(/\/+$/, "");
 }
 
-/**
- * Releases up to 0.6.0 send no codes. This is the only function that knows their sentences.
- * @param {any} body @returns {string | undefined}
- */
-function codeOf(body) {
-  if (typeof body?.code === "string") return body.code;
-  if (body?.error === "the key has no value") return "no_value";
-  return body?.error === "the node hasn't caught up yet" ? "not_caught_up" : undefined;
+/** Whether a request may be sent again although a node may have carried it out. @param {Request} request */
+function mayRepeat({ method = "GET", isIdempotent, headers }) {
+  return method === "GET" || isIdempotent || headers?.["idempotency-key"] !== undefined;
 }
 
-/** Node gives the cause of a failed `fetch`. Browsers hide it. @param {any} error */
-function describe(error) {
-  const reason = (error.cause?.message || error.cause?.code || error.message).trim();
-  if (isUntrusted(error) && /unable to|signed certificate/.test(reason)) {
-    return `${reason}; for a private CA, pass the option ca`;
+/** Returns nothing if the bytes aren't JSON. @param {Uint8Array} bytes */
+function parse(bytes) {
+  try {
+    return JSON.parse(decoder.decode(bytes));
+  } catch {
+    return undefined;
   }
-  if (/wrong version number|packet length too long/.test(reason)) {
-    return "it doesn't speak TLS; if the node has no --tls-cert, write http://";
-  }
-  if (!(error instanceof TypeError) || !globalThis.location) return reason;
-  return `${reason} (the node is unreachable, or lacks --allow-origin ${globalThis.location.origin})`;
-}
-
-/** @param {string} url @param {Response} response @param {unknown} [error] The body's `error`. */
-function errorOf(url, { ok, status, statusText, headers }, error) {
-  // HTTP/2 has no status text.
-  const reason = typeof error === "string" ? error : statusText || "no reason given";
-  if (ok) return new GossiperError(`${url} doesn't answer like a node`);
-  if (status < 400) return new GossiperError(`${url} redirects: use the final URL`);
-  if ((status >= 500 && status !== INSUFFICIENT_STORAGE) || status === 408 || status === 429) {
-    return new UnavailableError(`${reason} (HTTP ${status})`);
-  }
-  if (status === PRECONDITION_FAILED && reason === error) {
-    const currentId = headers.get("etag")?.replace(/^W\/|"/g, "");
-    return Object.assign(new ConflictError(reason, status), { currentId });
-  }
-  return new RefusedError(reason === error ? reason : `${url}: ${reason}`, status);
 }

@@ -192,7 +192,8 @@ export class Reader {
     // Delivery waits for this, so it leaves a hung node as soon as the stream would.
     const { count, idleTimeout } = this.#nodes;
     const timeout = count > 1 ? Math.max(idleTimeout, TIMEOUT_MIN) : Infinity;
-    const store = { method: "POST", path: this.#path, body, expects: "", timeout, ...limits };
+    const post = { method: "POST", path: this.#path, body, expects: "", isIdempotent: true };
+    const store = { ...post, timeout, ...limits };
     try {
       await this.#nodes.request(store);
     } catch (error) {

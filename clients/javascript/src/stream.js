@@ -1,6 +1,7 @@
 // Reads server-sent events over as many connections as it takes.
 
-import { UnavailableError, mayPass } from "./errors.js";
+import { GossiperError, UnavailableError, mayPass } from "./errors.js";
+import { pages } from "./failures.js";
 import { EVENTS } from "./nodes.js";
 import { PATIENCE, settlesWithin } from "./search.js";
 import { statusOf, statusOfEvent } from "./status.js";
@@ -77,6 +78,8 @@ export class Outage {
   #failed = new Set();
   /** @type {Set<string>} */
   #untrusted = new Set();
+  /** The URLs that have shown a page in this outage. @type {Set<string>} */
+  #pages = new Set();
 
   /** @param {Nodes} nodes @param {number} retryFor */
   constructor(nodes, retryFor) {
@@ -93,12 +96,17 @@ export class Outage {
     this.error = undefined;
     this.#awaitsToken = false;
     this.#failed.clear();
+    this.#pages.clear();
   }
 
   /** Throws the error if it ends the subscription. @param {string} url @param {unknown} error */
   fail(url, error) {
-    if (!mayPass(error) && !this.#nodes.awaitsToken(error)) throw error;
-    if (!(this.hasBegun || error instanceof UnavailableError)) throw error;
+    if (!(error instanceof GossiperError)) throw error;
+    if (!(error instanceof UnavailableError)) {
+      const hasOtherUrl = pages.has(error) && this.#pages.add(url).size < this.#nodes.count;
+      const mayEnd = mayPass(error) || this.#nodes.awaitsToken(error);
+      if (!(hasOtherUrl || (this.hasBegun && mayEnd))) throw error;
+    }
     this.#nodes.avoid(url);
     // Once a stream has worked, it waits for an operator to renew the certificate.
     if (isUntrusted(error) && !this.hasBegun && !this.outlastsDistrust) {

@@ -110,7 +110,12 @@ export class Topic {
     if (!prefixOf(prefix)) throw new TypeError("the prefix is empty, which would remove all keys");
     const request = { method: "DELETE", path: `${this.#path}/keys`, query: { prefix }, signal };
     try {
-      const { body } = await this.#nodes.request({ ...request, needs: "prefix", field: "removed" });
+      const { body } = await this.#nodes.request({
+        ...request,
+        workMax: 3_600_000,
+        needs: "prefix",
+        field: "removed",
+      });
       return body.removed;
     } catch (error) {
       if (!(error instanceof RefusedError) || error.status !== NOT_IMPLEMENTED) throw error;

@@ -215,14 +215,6 @@ def test_history_tries_every_node(cluster: Cluster) -> None:
     assert list(cluster.client(*broken, cluster.node(), retry_for=0).history("t")) == []
 
 
-def test_a_client_does_not_stay_with_a_wrong_url(cluster: Cluster) -> None:
-    wrong = cluster.fake(lambda it: it.send_error(404))
-    gossiper = cluster.client(wrong, cluster.node())
-    with pytest.raises(RefusedError, match=wrong):
-        gossiper.members()
-    assert gossiper.members()
-
-
 def test_a_login_page_is_no_success(cluster: Cluster) -> None:
     page = b"HTTP/1.0 200 OK\r\nContent-Type: text/html\r\n\r\n"
     with pytest.raises(GossiperError, match="like a node"):

@@ -13,6 +13,8 @@ from ._tasks import cancel
 KNOWN_FOR = 1.0
 # After this time without an answer, the next node is asked as well.
 HEDGE_AFTER = 1.0
+# Stands for the status of a URL that has answered the probe with a refusal or a page.
+REFUSED = Status("refused")
 
 
 async def choose(
@@ -21,12 +23,14 @@ async def choose(
     """Asks one node after another, without cancelling the slow ones.
 
     Returns the first node that is current and `True`, or else the first that has answered and
-    `False`. `ask` returns `None` if a node fails, and so does this function if all fail or take
-    longer than `timeout`.
+    `False`. A URL that has `REFUSED` is the last resort, because a proxy may refuse only the probe.
+    `ask` returns `None` if a node fails, and so does this function if all fail or take longer than
+    `timeout`.
     """
     waiting, hedge = list(urls), min(HEDGE_AFTER, timeout)
     running: dict[asyncio.Task[Status | None], str] = {}
     fallback: str | None = None
+    last_resort: str | None = None
     try:
         while waiting or running:
             if waiting:
@@ -44,12 +48,16 @@ async def choose(
                 url = running.pop(task)
                 if (status := task.result()) is None:
                     continue
+                if status is REFUSED:
+                    last_resort = last_resort or url
+                    continue
                 # A node that knows no other member may have lost its data, so no client moves there
                 # while it has a choice.
                 may_stay = status.state == CAUGHT_UP and url == urls[0]
                 if status.state == UNKNOWN or status.is_caught_up_with_others or may_stay:
                     return url, True
                 fallback = fallback or url
+        fallback = fallback or last_resort
         return (fallback, False) if fallback else None
     finally:
         await asyncio.gather(*map(cancel, running))

@@ -18,7 +18,7 @@ from ._models import (
     Member,
     Message,
 )
-from ._nodes import Nodes, Request
+from ._nodes import MEMBERS, Nodes, Request
 from ._reader import Reader
 from ._routes import Routes
 from ._stream import Stream
@@ -112,7 +112,7 @@ class Gossiper:
 
     async def members(self) -> list[Member]:
         """Returns all nodes of the cluster."""
-        answer = json_of(await self._nodes.request(Request("GET", "/v1/members")), "members")
+        answer = json_of(await self._nodes.request(MEMBERS), "members")
         return [
             Member(it["name"], it["connected"], it["addresses"], it.get("zone"))
             for it in answer["members"]

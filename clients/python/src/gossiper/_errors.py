@@ -8,6 +8,20 @@ log = logging.getLogger("gossiper")
 class GossiperError(Exception):
     """The base class. It is also raised if the client is closed, or a server isn't a node."""
 
+    # The answer wasn't a node's, but for example a proxy's login page.
+    _is_page = False
+    # The attempt that has failed was a write, and a node may have carried it out.
+    _may_have_applied = False
+    # That holds for any attempt of the caller's write.
+    _is_in_doubt = False
+
+    def __str__(self) -> str:
+        doubt = ". The request may still take effect" if self._is_in_doubt else ""
+        return self._describe() + doubt
+
+    def _describe(self) -> str:
+        return super().__str__()
+
 
 class RefusedError(GossiperError):
     """A request was refused with the HTTP status `status`. Repeating it won't help."""
@@ -21,7 +35,7 @@ class RefusedError(GossiperError):
         self.reason = reason
         self.status = status
 
-    def __str__(self) -> str:
+    def _describe(self) -> str:
         return f"{self.reason} (HTTP {self.status})"
 
 

@@ -11,7 +11,8 @@ import httpx
 
 from ._arguments import duration
 from ._errors import GossiperError, RefusedError, UnavailableError, log
-from ._nodes import Nodes, Request, is_untrusted, pause
+from ._failures import is_untrusted
+from ._nodes import Nodes, Request, pause
 from ._pools import Pool
 from ._renewals import Lane
 

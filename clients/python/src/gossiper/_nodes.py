@@ -3,7 +3,6 @@
 import asyncio
 import math
 import random
-import ssl
 import time
 from collections.abc import Callable, Coroutine
 from contextlib import ExitStack, suppress
@@ -14,8 +13,16 @@ from urllib.parse import urlencode
 
 import httpx
 
-from ._choice import KNOWN_FOR, choose
-from ._errors import ConflictError, GossiperError, RefusedError, UnavailableError, log
+from ._choice import KNOWN_FOR, REFUSED, choose
+from ._errors import GossiperError, RefusedError, UnavailableError, log
+from ._failures import (
+    describe,
+    error_of,
+    is_denial,
+    is_untrusted,
+    may_have_applied,
+    reason_and_code,
+)
 from ._pools import Pool, Pools
 from ._probes import Probes
 from ._routes import Routes
@@ -23,6 +30,7 @@ from ._search import STRANDED_FOR, Search
 from ._status import ISOLATED, Status, features_of
 from ._tasks import cancel
 from ._transport import LIGHT
+from ._vigil import Vigil
 
 T = TypeVar("T")
 
@@ -33,9 +41,7 @@ PAUSE_MIN, PAUSE_MAX = 0.05, 2.0
 LAST_LOOK = 0.5
 # A turn ends after these seconds, so that a hung node behind a load balancer can't take all turns.
 OPENING_TURN = 1.0
-# The topic has used up its space. Another node would accept the write only to replicate it back.
-INSUFFICIENT_STORAGE = 507
-PRECONDITION_FAILED, NOT_IMPLEMENTED = 412, 501
+NOT_IMPLEMENTED = 501
 
 
 class NotCaughtUpError(GossiperError):
@@ -67,6 +73,17 @@ class Request:
     """The request only goes to a node that has shown this feature."""
     is_light: bool = False
     """The stream's reader wants to absorb heartbeats."""
+    work_max: float = 0
+    """How long the node may work on the request, provided that it answers probes meanwhile."""
+    is_idempotent: bool = False
+    """The write has no idempotency key, but a second copy would change nothing."""
+    answer_has: str | None = None
+    """A field of every JSON answer. It tells a node of version 0.4 from another server."""
+
+    @property
+    def may_repeat(self) -> bool:
+        """Whether it may be sent again although a node may have carried it out."""
+        return self.method == "GET" or self.is_idempotent or b"Idempotency-Key" in self.headers
 
     @property
     def may_move(self) -> bool:
@@ -74,7 +91,7 @@ class Request:
         return self.path.startswith("/v1/topics/")
 
 
-MEMBERS = Request("GET", "/v1/members")
+MEMBERS = Request("GET", "/v1/members", answer_has="members")
 
 
 async def pause(failures: int) -> None:
@@ -172,8 +189,9 @@ class Nodes:
         return request.may_move and url in self._isolated and await self.leave(url)
 
     def _must_ask(self, request: Request) -> bool:
-        """Whether a write lacks a recent word on its node, and has a choice."""
-        if self.count == 1 or request.method == "GET" or not request.may_move:
+        """Whether a write lacks a recent word on its node, and has a choice or only one try."""
+        has_choice = self.count > 1 and request.method != "GET" and request.may_move
+        if request.may_repeat and not has_choice:
             return False
         url, never = self.current, -math.inf
         known_until = self._known_until.get(url, never)
@@ -196,12 +214,14 @@ class Nodes:
                     errors.append(error)
                     return None
                 # If no node is better, the write meets this error, too, and reports it.
-                return Status(ISOLATED)
+                return REFUSED
 
         seconds = request.timeout if request.timeout < self.timeout else math.inf
         if not (choice := await choose(urls, ask, seconds)):
             tried.clear()
-            raise errors[-1] if errors else UnavailableError(f"no answer for {seconds:g} s")
+            # Other callers share the probe's error.
+            cause = errors[-1] if errors else None
+            raise UnavailableError(str(cause or f"no answer for {seconds:g} s")) from cause
         url, is_current = choice
         if url != first and first in self._isolated:
             self._move(first, url)
@@ -254,7 +274,7 @@ class Nodes:
             result = await _within(left, work(), silence)
         except (httpx.RequestError, OSError, UnavailableError) as error:
             self.avoid(url)
-            failure = f"{self._routes.describe(url)}: {_describe(error, seconds)}"
+            failure = f"{self._routes.describe(url)}: {describe(error, seconds)}"
             self._failures[url] = failure
             raise UnavailableError(failure) from error
         self._failures.clear()
@@ -303,7 +323,7 @@ class Nodes:
         try:
             return await self._send_once(url, request)
         except GossiperError as error:
-            if not (_is_denial(error) or is_untrusted(error)):
+            if not (is_denial(error) or is_untrusted(error)):
                 raise
             self._routes.reload()
             if self._routes.credentials == used:
@@ -330,47 +350,86 @@ class Nodes:
             extensions={LIGHT: request.is_light},
         )
 
-        async def exchange() -> httpx.Response:
-            response = await http.send(built, auth=self._routes.logins[url], stream=is_stream)
-            kind = response.headers.get("content-type", "")
-            fits = (
-                kind.startswith(request.expects) if request.expects else response.status_code == 204
-            )
-            if response.is_success and fits:
-                self._observe(url, response)
-                request.check(response)
-                return response
-            await response.aread()
-            reason, code = _reason_and_code(response)
-            if reason is None:
-                # This isn't a node, so the next request should go elsewhere.
-                self.avoid(url)
-            else:
-                self._observe(url, response)
-            if code == "not_caught_up":
-                raise NotCaughtUpError(reason)
-            error = _error_of(self._routes.describe(url), response, reason)
-            if isinstance(error, RefusedError):
-                error.code = code
-            raise error
+        timeout = min(self.timeout, request.timeout)
+        vigil = Vigil(timeout, len(request.body or b""), request.work_max)
+        response: httpx.Response | None = None
 
-        limit = min(self.timeout, request.timeout) + request.wait
-        response = await self.attempt(url, limit, exchange)
+        async def exchange() -> httpx.Response:
+            nonlocal response
+            answer = http.send(built, auth=self._routes.logins[url], stream=True)
+            if vigil.is_long:
+                others = [partial(self._answers, pool, it) for it in self._urls if it != url]
+                response = await vigil.wait(answer, partial(self._answers, pool, url), [*others])
+            else:
+                response = await answer
+                if not (is_stream and _fits(request, response)):
+                    await vigil.read(response)
+            self._check(url, request, response)
+            return response
+
+        try:
+            response = await self.attempt(url, timeout + request.wait, exchange, 0, vigil.silence)
+        except GossiperError as error:
+            error._may_have_applied = request.method != "GET" and may_have_applied(error, response)
+            raise
         if request.may_move and url in self._isolated and not pool.is_closed:
             self._search(pool, url)
         return response
+
+    def _check(self, url: str, request: Request, response: httpx.Response) -> None:
+        """Raises an error unless the response is a node's success."""
+        if _fits(request, response):
+            self._observe(url, response)
+            request.check(response)
+            return
+        reason, code = (None, None) if response.is_success else reason_and_code(response)
+        if reason is None:
+            self.avoid(url)
+        else:
+            self._observe(url, response)
+        if code == "not_caught_up":
+            raise NotCaughtUpError(reason)
+        error = error_of(self._routes.describe(url), response, reason)
+        error._is_page = reason is None
+        if isinstance(error, RefusedError):
+            error.code = code
+        raise error
+
+    async def _answers(self, pool: Pool, url: str) -> bool:
+        """Whether a probe gets an answer other than a proxy's error. It has no time limit."""
+        try:
+            response = await pool.http[url].get(
+                url + MEMBERS.path, headers=self._routes.headers, auth=self._routes.logins[url]
+            )
+        except (httpx.RequestError, OSError, RuntimeError):
+            # A client that was closed meanwhile raises `RuntimeError`.
+            return False
+        return bool(features_of(response)) or not response.is_server_error
 
     async def request(
         self, request: Request, *, retry: bool = True, retry_for: float | None = None
     ) -> httpx.Response:
         """Retries until the time is up, and at least until there was one attempt per node."""
+        errors: list[GossiperError] = []
+        try:
+            return await self._retry(request, errors, retry, retry_for)
+        except GossiperError as error:
+            # No later attempt can disprove that an earlier one was applied.
+            if any(it._may_have_applied for it in [*errors, error]):
+                error._is_in_doubt = True
+            raise
+
+    async def _retry(
+        self, request: Request, errors: list[GossiperError], retry: bool, retry_for: float | None
+    ) -> httpx.Response:
+        """Adds the error of each failed attempt to `errors`."""
         start = time.monotonic()
         end = start + (self.retry_for if retry_for is None else retry_for)
         pool = await self.pools.current()
-        turns = pool.slow_turns if request.wait else pool.turns
-        failures = 0
+        turns = pool.slow_turns if request.wait or request.work_max else pool.turns
         untrusted, too_old = set(), set()
         tried: set[str] = set()
+        page: GossiperError | None = None
         # A node that has answered a write has the last word on it.
         may_repeat = request.method == "GET"
 
@@ -399,30 +458,36 @@ class Nodes:
                     if not await moves_on(url):
                         return response
                     continue
-                except RefusedError:
-                    # An isolated node can also be wrong about a missing key.
-                    if not await moves_on(url):
+                except GossiperError as error:
+                    if not (isinstance(error, UnavailableError) or error._is_page):
+                        # An isolated node can also be wrong about a missing key.
+                        if isinstance(error, RefusedError) and await moves_on(url):
+                            continue
                         raise
-                    continue
-                except UnavailableError as error:
-                    failures += 1
+                    errors.append(error)
+                    has_tried_all = len(errors) >= self.count
+                    if not isinstance(error, UnavailableError):
+                        page = error
                     if is_untrusted(error):
                         untrusted.add(url)
                     if isinstance(error, TooOldError):
                         too_old.add(url)
                         if len(too_old) == self.count:
                             raise RefusedError(str(error), NOT_IMPLEMENTED) from None
-                        if failures < self.count:
+                        if not has_tried_all:
                             continue
-                    is_late = failures >= self.count and time.monotonic() >= end
-                    if not retry or is_late or len(untrusted) == self.count:
+                    if not retry or (error._may_have_applied and not request.may_repeat):
+                        raise
+                    if has_tried_all and page:
+                        raise page from None
+                    if (has_tried_all and time.monotonic() >= end) or len(untrusted) == self.count:
                         raise
                     log.info("%s; retrying", error)
-            await pause(failures)
+            await pause(len(errors))
 
     def awaits_token(self, error: GossiperError | None) -> bool:
         """Whether the error is a refusal that a new token in the token file can end."""
-        return _is_denial(error) and self._routes.can_get_new_token
+        return is_denial(error) and self._routes.can_get_new_token
 
     def may_pass(self, error: GossiperError) -> bool:
         """Whether a request that has worked before may work again.
@@ -440,51 +505,15 @@ class Nodes:
             raise UnavailableError(failures[-1])
 
 
-def _is_denial(error: GossiperError | None) -> bool:
-    return isinstance(error, RefusedError) and error.status in (401, 403)
-
-
-def is_untrusted(error: BaseException | None) -> bool:
-    """Whether a node's certificate was rejected. Retrying that node won't help."""
-    while error is not None and not isinstance(error, ssl.SSLCertVerificationError):
-        error = error.__cause__ or error.__context__
-    return error is not None
-
-
-def _describe(error: Exception, seconds: float) -> str:
-    if isinstance(error, TimeoutError):
-        return f"no answer for {seconds:g} s"
-    reason = str(error) or "connection lost"
-    if is_untrusted(error) and ("issuer" in reason or "signed certificate" in reason):
-        return f"{reason}; for a private CA, pass ca_file"
-    if "WRONG_VERSION_NUMBER" in reason or "RECORD_LAYER_FAILURE" in reason:
-        return f"{reason}; if the node has no --tls-cert, write http://"
-    return reason
-
-
-def _reason_and_code(response: httpx.Response) -> tuple[str | None, str | None]:
-    """Releases up to 0.6.0 send no codes. This is the only function that knows their sentences."""
-    old = {"the key has no value": "no_value", "the node hasn't caught up yet": "not_caught_up"}
-    try:
-        body = response.json()
-        reason = str(body["error"])
-    except (ValueError, LookupError, TypeError):
-        return None, None
-    return reason, code if isinstance(code := body.get("code"), str) else old.get(reason)
-
-
-def _error_of(url: str, response: httpx.Response, reason: str | None) -> GossiperError:
-    status = response.status_code
-    if response.has_redirect_location:
-        return GossiperError(f"{url} redirects to {response.headers['location']}")
-    if not response.is_error:
-        return GossiperError(f"{url} doesn't answer like a node")
-    if (status >= 500 and status != INSUFFICIENT_STORAGE) or status in (408, 429):
-        return UnavailableError(f"{reason or response.reason_phrase} (HTTP {status})")
-    if status == PRECONDITION_FAILED and reason:
-        conflict = ConflictError(reason, status)
-        conflict.current_id = response.headers.get("etag", "").strip('W/"') or None
-        return conflict
-    refusal = RefusedError(reason or f"{url}: {response.reason_phrase}", status)
-    refusal._is_from_old_node = reason is not None and not features_of(response)
-    return refusal
+def _fits(request: Request, response: httpx.Response) -> bool:
+    """Whether the response is a node's success. Unless it is a stream, it needs its body."""
+    if not request.expects:
+        return response.status_code == 204
+    kind = response.headers.get("content-type", "")
+    if not (response.is_success and kind.startswith(request.expects)):
+        return False
+    if not request.answer_has or features_of(response):
+        return True
+    with suppress(ValueError):
+        return isinstance(answer := response.json(), dict) and request.answer_has in answer
+    return False

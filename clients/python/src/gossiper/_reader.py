@@ -158,7 +158,9 @@ class Reader:
         body = json.dumps({"position": position}).encode()
         # Delivery waits for this, so it leaves a hung node as soon as the stream would.
         timeout = max(self._nodes.idle_timeout, TIMEOUT_MIN) if self._nodes.count > 1 else math.inf
-        store = Request("POST", self._path, body=body, expects=None, timeout=timeout)
+        store = Request(
+            "POST", self._path, body=body, expects=None, timeout=timeout, is_idempotent=True
+        )
         try:
             await self._nodes.request(store, retry_for=retry_for)
         except RefusedError as error:

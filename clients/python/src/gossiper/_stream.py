@@ -9,7 +9,8 @@ import httpx
 
 from ._cursors import Event, MessageCursor
 from ._errors import GossiperError, UnavailableError, log
-from ._nodes import EVENTS, Nodes, Request, is_untrusted, pause
+from ._failures import is_untrusted
+from ._nodes import EVENTS, Nodes, Request, pause
 from ._search import PATIENCE
 from ._status import ISOLATED, Status
 from ._tasks import cancel
@@ -90,6 +91,8 @@ class Outage:
         self._awaits_token = False
         self._failed: set[str] = set()
         self._untrusted: set[str] = set()
+        self._pages: set[str] = set()
+        """The URLs that have shown a page in this outage."""
 
     @property
     def is_total(self) -> bool:
@@ -100,11 +103,15 @@ class Outage:
             log.info("%s: connected again", url)
         self.failures, self.error, self._awaits_token = 0, None, False
         self._failed.clear()
+        self._pages.clear()
 
     def fail(self, url: str, error: GossiperError) -> None:
         """Raises the error if it ends the subscription."""
         if not isinstance(error, UnavailableError):
-            if not (self.has_begun and self._nodes.may_pass(error)):
+            if error._is_page:
+                self._pages.add(url)
+            has_other_url = error._is_page and len(self._pages) < self._nodes.count
+            if not (has_other_url or (self.has_begun and self._nodes.may_pass(error))):
                 raise error
             self._nodes.avoid(url)
         # Once a stream has worked, it waits for an operator to renew the certificate.

@@ -144,6 +144,7 @@ class Topic:
         if not prefix_of(prefix):
             raise ValueError("the prefix is empty, which would remove all keys")
         request = Request("DELETE", f"{self._path}/keys", {"prefix": prefix}, needs="prefix")
+        request.work_max = 3600
         try:
             return int(json_of(await self._nodes.request(request), "removed")["removed"])
         except RefusedError as error:

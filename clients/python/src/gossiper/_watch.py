@@ -12,13 +12,13 @@ import httpx
 from ._arguments import segment
 from ._cursors import Event
 from ._errors import GossiperError, RefusedError, UnavailableError, log
+from ._failures import is_untrusted
 from ._nodes import (
     BYTES,
     EVENTS,
     Nodes,
     NotCaughtUpError,
     Request,
-    is_untrusted,
     pause,
 )
 from ._replica import Replica

@@ -1,0 +1,126 @@
+// Tells a slow link or a busy node from a frozen node, during one attempt.
+
+import { TIMER_MAX, onAbort } from "./signals.js";
+
+// The limits are those of the command.
+// A request gets the timeout once more for each part of this size.
+const BYTES_PER_TIMEOUT = 32 << 10;
+// On a slow link, a probe queues behind the upload. So it gets up to this many timeouts, unless
+// another URL answers.
+const PROBE_TIMEOUTS_MAX = 4;
+
+/**
+ * Sends one request without a time limit, and returns whether it was answered.
+ * @typedef {(signal: AbortSignal) => Promise<boolean>} Probe
+ */
+
+/**
+ * Measures how long a node has given no sign of life. Each part of the answer is such a sign. The
+ * progress of an upload hides in buffers, so during a long request, an answered probe also counts.
+ */
+export class Vigil {
+  #timeout;
+  #parts;
+  #extension;
+  #heardAt = performance.now();
+  #grace = 0;
+
+  /** @param {number} timeout @param {any} body @param {number} workMax */
+  constructor(timeout, body, workMax) {
+    this.#timeout = timeout;
+    this.#parts = Math.floor(sizeOf(body) / BYTES_PER_TIMEOUT);
+    this.#extension = (this.#parts && this.#parts * timeout) + workMax;
+  }
+
+  get isLong() {
+    return this.#extension > 0;
+  }
+
+  silence = () => Math.max(performance.now() - this.#heardAt - this.#grace, 0);
+
+  /**
+   * Waits for the headers of the answer, and probes the node meanwhile.
+   * @param {Promise<Response>} answer @param {Probe} node @param {Probe[]} others
+   */
+  async wait(answer, node, others) {
+    const stop = new AbortController();
+    void this.#keepProbing(node, others, stop.signal);
+    try {
+      return await answer;
+    } finally {
+      stop.abort();
+    }
+  }
+
+  /**
+   * Reads the body of the answer. That can take any time, as long as it makes progress.
+   * @param {Response} response
+   */
+  async read(response) {
+    this.#hear();
+    // Some replacements of `fetch`, as in React Native, have no streams.
+    const reader = response.body?.getReader?.();
+    if (!reader) return new Uint8Array(await response.arrayBuffer());
+    const chunks = [];
+    for (let next = await reader.read(); !next.done; next = await reader.read()) {
+      this.#hear();
+      chunks.push(next.value);
+    }
+    const bytes = new Uint8Array(chunks.reduce((sum, chunk) => sum + chunk.length, 0));
+    let offset = 0;
+    for (const chunk of chunks) {
+      bytes.set(chunk, offset);
+      offset += chunk.length;
+    }
+    return bytes;
+  }
+
+  #hear() {
+    this.#heardAt = performance.now();
+    this.#grace = 0;
+  }
+
+  /** @param {Probe} node @param {Probe[]} others @param {AbortSignal} signal */
+  async #keepProbing(node, others, signal) {
+    const end = performance.now() + this.#extension;
+    while (performance.now() < end && !signal.aborted) {
+      const round = new AbortController();
+      if (this.#parts > 0) {
+        this.#grace = Math.min(this.#parts, PROBE_TIMEOUTS_MAX - 1) * this.#timeout;
+        for (const other of others) {
+          void answers(other, this.#timeout / 2, round.signal).then(
+            (it) => it && (this.#grace = 0),
+          );
+        }
+      }
+      if (await answers(node, this.#timeout / 4, signal)) this.#hear();
+      round.abort();
+    }
+  }
+}
+
+/** Text only needs to be encoded if it may fill a part. @param {any} body @returns {number} */
+function sizeOf(body) {
+  if (typeof body !== "string") return body?.byteLength ?? 0;
+  return body.length * 3 < BYTES_PER_TIMEOUT ? 0 : new TextEncoder().encode(body).length;
+}
+
+/**
+ * Sends a probe after each pause. Returns true when one is answered, and false if the signal aborts.
+ * @param {Probe} probe @param {number} pause @param {AbortSignal} signal
+ */
+async function answers(probe, pause, signal) {
+  while (!signal.aborted) {
+    await new Promise((resolve) => {
+      const end = () => {
+        clearTimeout(timer);
+        stopListening();
+        resolve(undefined);
+      };
+      const timer = setTimeout(end, Math.min(pause, TIMER_MAX));
+      const stopListening = onAbort(signal, end);
+    });
+    if (!signal.aborted && (await probe(signal))) return !signal.aborted;
+  }
+  return false;
+}

@@ -1,0 +1,71 @@
+"""Turns a failed attempt into an error. `clients/README.md` says what follows from each kind."""
+
+import ssl
+
+import httpx
+
+from ._errors import ConflictError, GossiperError, RefusedError, UnavailableError
+from ._status import features_of
+
+# The topic has used up its space. Another node would accept the write only to replicate it back.
+INSUFFICIENT_STORAGE = 507
+PRECONDITION_FAILED = 412
+
+
+def is_denial(error: GossiperError | None) -> bool:
+    return isinstance(error, RefusedError) and error.status in (401, 403)
+
+
+def is_untrusted(error: BaseException | None) -> bool:
+    """Whether a node's certificate was rejected. Retrying that node won't help."""
+    while error is not None and not isinstance(error, ssl.SSLCertVerificationError):
+        error = error.__cause__ or error.__context__
+    return error is not None
+
+
+def describe(error: Exception, seconds: float) -> str:
+    if isinstance(error, TimeoutError):
+        return f"no answer for {seconds:g} s"
+    reason = str(error) or "connection lost"
+    if is_untrusted(error) and ("issuer" in reason or "signed certificate" in reason):
+        return f"{reason}; for a private CA, pass ca_file"
+    if "WRONG_VERSION_NUMBER" in reason or "RECORD_LAYER_FAILURE" in reason:
+        return f"{reason}; if the node has no --tls-cert, write http://"
+    return reason
+
+
+def reason_and_code(response: httpx.Response) -> tuple[str | None, str | None]:
+    """Releases up to 0.6.0 send no codes. This is the only function that knows their sentences."""
+    old = {"the key has no value": "no_value", "the node hasn't caught up yet": "not_caught_up"}
+    try:
+        body = response.json()
+        reason = str(body["error"])
+    except (ValueError, LookupError, TypeError):
+        return None, None
+    return reason, code if isinstance(code := body.get("code"), str) else old.get(reason)
+
+
+def error_of(url: str, response: httpx.Response, reason: str | None) -> GossiperError:
+    status = response.status_code
+    if response.has_redirect_location:
+        return GossiperError(f"{url} redirects to {response.headers['location']}")
+    if not response.is_error:
+        return GossiperError(f"{url} doesn't answer like a node")
+    if (status >= 500 and status != INSUFFICIENT_STORAGE) or status in (408, 429):
+        return UnavailableError(f"{reason or response.reason_phrase} (HTTP {status})")
+    if status == PRECONDITION_FAILED and reason:
+        conflict = ConflictError(reason, status)
+        conflict.current_id = response.headers.get("etag", "").strip('W/"') or None
+        return conflict
+    refusal = RefusedError(reason or f"{url}: {response.reason_phrase}", status)
+    refusal._is_from_old_node = reason is not None and not features_of(response)
+    return refusal
+
+
+def may_have_applied(error: GossiperError, response: httpx.Response | None) -> bool:
+    """Whether a node may have carried out a request that has failed with this error."""
+    if response is None:
+        # The error of a closed client has no cause.
+        return not isinstance(error.__cause__, httpx.ConnectError | httpx.ProxyError | None)
+    status = response.status_code
+    return response.is_success or (status >= 500 and status != INSUFFICIENT_STORAGE)

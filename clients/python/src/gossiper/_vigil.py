@@ -1,0 +1,103 @@
+"""Tells a slow link or a busy node from a frozen node, during one attempt."""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Callable, Coroutine
+from typing import Any
+
+import httpx
+
+from ._tasks import cancel
+
+# The limits are those of the command.
+# A request gets the timeout once more for each part of this size.
+BYTES_PER_TIMEOUT = 32 << 10
+# On a slow link, a probe queues behind the upload. So it gets up to this many timeouts, unless
+# another URL answers.
+PROBE_TIMEOUTS_MAX = 4
+
+# Sends one request without a time limit, and returns whether it was answered.
+Probe = Callable[[], Coroutine[Any, Any, bool]]
+
+
+class Vigil:
+    """Measures how long a node has given no sign of life.
+
+    Each part of the answer is such a sign. The progress of an upload hides in buffers, so during a
+    long request, an answered probe also counts.
+    """
+
+    def __init__(self, timeout: float, size: int, work_max: float) -> None:
+        self._timeout, self._parts = timeout, size // BYTES_PER_TIMEOUT
+        self._extension = (self._parts and self._parts * timeout) + work_max
+        self._hear()
+
+    @property
+    def is_long(self) -> bool:
+        return self._extension > 0
+
+    def silence(self) -> float:
+        return max(time.monotonic() - self._heard_at - self._grace, 0)
+
+    async def wait(
+        self, answer: Coroutine[Any, Any, httpx.Response], node: Probe, others: list[Probe]
+    ) -> httpx.Response:
+        """Returns the whole answer, and probes the node until that answer begins."""
+        probing = asyncio.create_task(self._keep_probing(node, others))
+        try:
+            response = await answer
+            probing.cancel()
+            await self.read(response)
+            return response
+        finally:
+            await cancel(probing)
+
+    async def read(self, response: httpx.Response) -> None:
+        """Reads the body of the answer. That can take any time, as long as it makes progress."""
+        self._hear()
+        assert isinstance(response.stream, httpx.AsyncByteStream)
+        response.stream = _Observed(response.stream, self._hear)
+        try:
+            await response.aread()
+        finally:
+            await response.aclose()
+
+    def _hear(self) -> None:
+        self._heard_at, self._grace = time.monotonic(), 0.0
+
+    async def _keep_probing(self, node: Probe, others: list[Probe]) -> None:
+        async def end_grace(other: Probe) -> None:
+            await _until_answers(other, self._timeout / 2)
+            self._grace = 0
+
+        end = time.monotonic() + self._extension
+        while time.monotonic() < end:
+            checks = []
+            if self._parts:
+                self._grace = min(self._parts, PROBE_TIMEOUTS_MAX - 1) * self._timeout
+                checks = [asyncio.create_task(end_grace(other)) for other in others]
+            try:
+                await _until_answers(node, self._timeout / 4)
+            finally:
+                await asyncio.gather(*map(cancel, checks))
+            self._hear()
+
+
+async def _until_answers(probe: Probe, pause: float) -> None:
+    while True:
+        await asyncio.sleep(pause)
+        if await probe():
+            return
+
+
+class _Observed(httpx.AsyncByteStream):
+    def __init__(self, stream: httpx.AsyncByteStream, on_chunk: Callable[[], None]) -> None:
+        self._stream, self._on_chunk = stream, on_chunk
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        async for chunk in self._stream:
+            self._on_chunk()
+            yield chunk
+
+    async def aclose(self) -> None:
+        await self._stream.aclose()
