@@ -237,8 +237,8 @@ impl<'a> Reporter<'a> {
 
     async fn warn_of_namesake(&self) -> Result<(), Failure> {
         let path = ["v1", "topics", &self.reports, "keys", &self.args.name];
-        let response = self.node.send(self.node.request(Method::GET, &path)?).await?;
-        let Report { folder, .. } = serde_json::from_slice(&self.node.body(response).await?)?;
+        let answer = self.node.send(self.node.request(Method::GET, &path)?).await?;
+        let Report { folder, .. } = serde_json::from_slice(&answer.body)?;
         if folder != self.folder {
             note(&format!(
                 "the last report under this name is from {folder}. If that agent still runs, give \

@@ -25,7 +25,7 @@ use gossiperd_api::Failure;
 use reqwest::StatusCode;
 
 pub use self::notes::note;
-use self::remote::{Remote, may_be_rotating, refusal};
+use self::remote::{Remote, may_pass, refusal};
 
 /// How long a command waits before it connects again.
 pub const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -48,7 +48,7 @@ pub fn is_final(error: &Failure) -> bool {
     use StatusCode as Status;
     let refusals = [Status::UNAUTHORIZED, Status::FORBIDDEN, Status::UNPROCESSABLE_ENTITY];
     let is_refused = refusal(error).is_some_and(|status| refusals.contains(&status));
-    (is_refused && !may_be_rotating(error)) || error.is::<io::Error>()
+    (is_refused && !may_pass(error)) || error.is::<io::Error>()
 }
 
 /// Whether the request for a stream can never succeed.

@@ -8,9 +8,8 @@ use futures_util::future::BoxFuture;
 use gossiperd_api::event::{self, NodeState};
 use gossiperd_api::request::Beginning;
 use humantime::format_duration;
-use reqwest::header::CONTENT_TYPE;
 use reqwest::{RequestBuilder, Response};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use super::RETRY_PAUSE;
 use super::events::{Block, Parser};
@@ -61,7 +60,7 @@ impl<'a> Stream<'a> {
     ) -> Result<Response, Failure> {
         let heartbeat = (care == Care::Vigilant).then(|| VIGILANT_HEARTBEAT.into());
         let query = Beginning { heartbeat, status: Some(true), ..Beginning::default() };
-        remote.send(request.query(&query)).await
+        remote.open(request.query(&query)).await
     }
 
     /// Like [`Self::open`], for a caller that tries again after a failure.
@@ -70,23 +69,22 @@ impl<'a> Stream<'a> {
         request: RequestBuilder,
         care: Care,
     ) -> Result<Response, Failure> {
-        let (opening, limit) = (Self::open(remote, request, care), remote.round_time());
         if !remote.has_several_nodes() {
-            return opening.await;
+            return Self::open(remote, request, care).await;
         }
-        let silent = |_| format!("no node has answered for {}", format_duration(limit));
-        timeout(limit, opening).await.map_err(silent)?
+        let (client, request) = request.build_split();
+        let request = request?;
+        let round = || {
+            let copy = request.try_clone().expect("it has no body");
+            Self::open(remote, RequestBuilder::from_parts(client.clone(), copy), care)
+        };
+        remote.first_round(round).await
     }
 
-    /// Takes the response of [`Self::open`], and fails if it isn't a stream.
-    pub fn new(remote: &'a Remote, response: Response, care: Care) -> Result<Self, Failure> {
-        let kind = response.headers().get(CONTENT_TYPE);
-        if !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream")) {
-            remote.abandon();
-            return Err(not_a_node(response.url()));
-        }
+    /// Takes the response of [`Self::open`].
+    pub fn new(remote: &'a Remote, response: Response, care: Care) -> Self {
         let is_vigilant = care == Care::Vigilant && has_features(response.headers());
-        Ok(Self {
+        Self {
             remote,
             response,
             parser: Parser::default(),
@@ -94,7 +92,7 @@ impl<'a> Stream<'a> {
             silence_max: if is_vigilant { VIGILANT_SILENCE } else { HEARTBEAT + remote.timeout() },
             waiting_since: None,
             lookout: pending().boxed(),
-        })
+        }
     }
 
     /// Whether the node runs version 0.4 or earlier.

@@ -62,6 +62,6 @@ impl<'a> Write<'a> {
             request = request.header("idempotency-key", idempotency_key()?);
         }
         let feature = self.idempotency_key.map(|_| CONDITIONS);
-        node.json(node.send_needing(request, feature).await?).await
+        node.call_needing(request, feature).await
     }
 }

@@ -16,8 +16,9 @@ use crate::{Failure, lock};
 const CA_FILE_MAX: u64 = 4 << 20;
 
 pub(super) enum Token {
-    /// It is read for each request, so a command that runs for long follows a rotation.
-    File(PathBuf, Mutex<Standing>),
+    /// It is read for each request, so a command that runs for long follows a rotation. While the file is missing or
+    /// empty, as during `fetch-token > file`, the `last` token stays in use.
+    File { path: PathBuf, last: Mutex<HeaderValue>, standing: Mutex<Standing> },
     /// It came from a pipe, as with `<(…)`, which can be read only once.
     Fixed(HeaderValue),
 }
@@ -33,19 +34,28 @@ pub(super) enum Standing {
 impl Token {
     pub(super) fn open(path: &Path) -> Result<Self, Failure> {
         let header = authorization(path)?;
+        if !path.is_file() {
+            return Ok(Self::Fixed(header));
+        }
         let standing = Mutex::new(Standing::NeverAccepted);
-        Ok(if path.is_file() { Self::File(path.into(), standing) } else { Self::Fixed(header) })
+        Ok(Self::File { path: path.into(), last: Mutex::new(header), standing })
     }
 
-    pub(super) fn header(&self) -> Result<HeaderValue, Failure> {
+    pub(super) fn header(&self) -> HeaderValue {
         match self {
-            Self::File(path, _) => authorization(path),
-            Self::Fixed(header) => Ok(header.clone()),
+            Self::File { path, last, .. } => {
+                let mut last = lock(last);
+                if let Ok(header) = authorization(path) {
+                    *last = header;
+                }
+                last.clone()
+            }
+            Self::Fixed(header) => header.clone(),
         }
     }
 
     pub(super) fn on_accepted(&self) {
-        if let Self::File(_, standing) = self {
+        if let Self::File { standing, .. } = self {
             *lock(standing) = Standing::Accepted;
         }
     }
@@ -53,7 +63,7 @@ impl Token {
     /// Returns whether a rotation may be under way: the file has worked before, and the nodes have refused it for less
     /// than `patience`. The nodes and the file never get a new token at the same moment.
     pub(super) fn on_refused(&self, patience: Duration) -> bool {
-        let Self::File(_, standing) = self else { return false };
+        let Self::File { standing, .. } = self else { return false };
         let mut standing = lock(standing);
         if matches!(*standing, Standing::Accepted) {
             *standing = Standing::RefusedSince(Instant::now());

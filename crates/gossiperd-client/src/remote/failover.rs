@@ -2,20 +2,22 @@
 //!
 //! A read goes to one node after another, without cancelling the slow ones. A write only goes to a node
 //! that has just answered, because a frozen node would carry it out when it thaws. After that, the write
-//! is repeated elsewhere only if it wasn't sent, or has an idempotency key.
+//! is retried elsewhere only if it can't have been applied, or has an idempotency key.
 
 use std::mem;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use reqwest::Method;
 use reqwest::header::HeaderMap;
-use reqwest::{Method, Request, Response};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::answer::Expected;
+use super::errors::{Miss, Misses};
 use super::search::Search;
 use super::status::{Status, has_feature};
-use super::{Miss, NodeState, Remote};
+use super::{Answer, Call, NodeState, Remote};
 use crate::{Failure, lock};
 
 /// After this time without an answer, the next node is asked as well.
@@ -32,10 +34,10 @@ const BLIND_TRIES: u8 = 3;
 pub(super) struct Choice {
     node: usize,
     /// Its last answer, unless it has failed since.
-    answer: Option<Answer>,
+    answer: Option<LastAnswer>,
 }
 
-struct Answer {
+struct LastAnswer {
     at: Instant,
     headers: HeaderMap,
 }
@@ -43,15 +45,14 @@ struct Answer {
 /// How much a command wants an answer, from least to most.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// A refusal without a status, which may not come from a node at all.
-    Doubtful,
+    /// The answer isn't from a node.
+    Page,
+    /// A refusal without a status, as for a token that this node doesn't know yet.
+    Refusal,
     Stale,
     /// Also from a node of version 0.4, which doesn't say.
     Current,
 }
-
-/// A response, and the index of its node.
-type Reply = (usize, Response);
 
 impl Remote {
     pub fn has_several_nodes(&self) -> bool {
@@ -74,8 +75,9 @@ impl Remote {
         *choice = Choice { node: (choice.node + 1) % self.nodes.len(), answer: None };
     }
 
-    fn choose(&self, (node, response): Reply) -> Response {
-        let answer = Answer { at: Instant::now(), headers: response.headers().clone() };
+    fn choose(&self, answer: &Answer) {
+        let node = answer.node;
+        let answer = LastAnswer { at: Instant::now(), headers: answer.headers.clone() };
         let before = mem::replace(&mut *lock(&self.choice), Choice { node, answer: Some(answer) });
         let must_search = self.has_several_nodes() && self.is_isolated();
         let mut search = lock(&self.search);
@@ -86,7 +88,6 @@ impl Remote {
                 before.answer.is_some() && !search.as_ref().is_some_and(Search::is_recent);
             *search = Search::start(self, node, is_awaited).ok();
         }
-        response
     }
 
     fn is_isolated(&self) -> bool {
@@ -107,10 +108,19 @@ impl Remote {
         false
     }
 
-    /// How long a loop may wait for one request to several nodes. If it waited for a frozen node, it wouldn't
-    /// notice that a dead one is back.
-    pub fn round_time(&self) -> Duration {
-        HEDGE_AFTER * (self.nodes.len() as u32 + 1)
+    /// Begins one round of requests after another, and returns the outcome of the first round that ends.
+    ///
+    /// A loop that waited for a frozen node wouldn't notice that a dead one is back. A loop that cancelled its slow rounds
+    /// would never succeed if each round is slow, as when a name server is down.
+    pub(crate) async fn first_round<F: Future>(&self, round: impl Fn() -> F) -> F::Output {
+        let period = HEDGE_AFTER * (self.nodes.len() as u32 + 1);
+        let mut rounds = FuturesUnordered::new();
+        loop {
+            rounds.push(round());
+            if let Ok(Some(outcome)) = timeout(period, rounds.next()).await {
+                return outcome;
+            }
+        }
     }
 
     /// All nodes, beginning with the chosen one.
@@ -119,66 +129,91 @@ impl Remote {
         (first..self.nodes.len()).chain(0..first).collect()
     }
 
-    pub(super) async fn read(&self, request: &Request) -> Result<Response, Failure> {
+    /// Returns the best answer, unless all attempts are `misses`.
+    pub(super) async fn read(&self, call: &Call, misses: &mut Misses) -> Option<Answer> {
         self.leave_if_isolated().await;
-        let response = self.read_once(request).await?;
-        if self.leave_if_isolated().await { self.read_once(request).await } else { Ok(response) }
-    }
-
-    async fn read_once(&self, request: &Request) -> Result<Response, Failure> {
-        // Once the nodes have been compared, each page of a list needn't compare them again.
-        let was_compared = lock(&self.choice).answer.is_some();
-        let enough = if was_compared { Rank::Stale } else { Rank::Current };
-        let mut misses = Vec::new();
-        match self.race(&self.order(), request, enough, |it| rank_of(&it.1), &mut misses).await {
-            Some(reply) => Ok(self.choose(reply)),
-            None => Err(summary(misses)),
+        let answer = self.read_once(call, misses).await?;
+        if self.leave_if_isolated().await {
+            self.read_once(call, misses).await
+        } else {
+            Some(answer)
         }
     }
 
-    /// `feature` is one that the node must have, or it would misread the request.
+    async fn read_once(&self, call: &Call, misses: &mut Misses) -> Option<Answer> {
+        // Once the nodes have been compared, each page of a list needn't compare them again.
+        let was_compared = lock(&self.choice).answer.is_some();
+        let enough = if was_compared { Rank::Stale } else { Rank::Current };
+        let mut left = self.order();
+        loop {
+            let mut answer = self.race(&mut left, call, enough, rank_of, misses).await?;
+            match self.read_body(&mut answer).await {
+                Ok(()) if answer.is_page => {
+                    self.abandon();
+                    return Some(answer);
+                }
+                Ok(()) => {
+                    self.choose(&answer);
+                    return Some(answer);
+                }
+                Err(miss) => {
+                    left.retain(|node| *node != answer.node);
+                    misses.push(miss);
+                }
+            }
+        }
+    }
+
+    /// Returns a node's answer, unless all attempts are `misses`. `feature` is one that the node must have, or it would
+    /// misread the request.
     pub(super) async fn write(
         &self,
-        request: &Request,
+        call: &Call,
         feature: Option<&str>,
-    ) -> Result<Response, Failure> {
+        misses: &mut Misses,
+    ) -> Result<Option<Answer>, Failure> {
         // A write that an isolated node has answered is never sent again, so only the next one moves.
         self.leave_if_isolated().await;
-        let may_repeat = request.headers().contains_key("idempotency-key");
-        let (mut left, mut misses) = (self.order(), Vec::new());
-        while !left.is_empty() {
+        let may_repeat = call.request.headers().contains_key("idempotency-key");
+        let mut left = self.order();
+        while !left.is_empty() && (may_repeat || !misses.is_in_doubt()) {
             let node = if self.has_several_nodes() || feature.is_some() {
-                let Some((node, headers)) = self.alive(&left, &mut misses).await? else { break };
+                let Some((node, headers)) = self.alive(&mut left, misses).await? else { break };
                 left.retain(|other| *other != node);
                 if feature.is_some_and(|feature| !has_feature(&headers, feature)) {
                     let origin = self.nodes[node].origin();
                     let reason = "it would ignore the condition or the idempotency key";
-                    misses.push(format!("{origin} needs an upgrade: {reason}").into());
+                    let reason = format!("{origin} needs an upgrade, or isn't a node: {reason}");
+                    misses.push(Miss::unapplied(reason));
                     continue;
                 }
                 node
             } else {
                 left.remove(0)
             };
-            match self.attempt(node, request).await {
-                Ok(response) => return Ok(self.choose((node, response))),
-                Err(Miss { error, was_sent }) => {
-                    self.abandon();
-                    misses.push(error);
-                    if was_sent && !may_repeat {
-                        break;
-                    }
+            let miss = match self.attempt_whole(node, call).await {
+                Ok(page) if page.is_page => {
+                    let may_have_applied = page.status.is_success();
+                    Miss { error: self.refused(&page).into(), may_have_applied }
                 }
-            }
+                Ok(answer) => {
+                    self.choose(&answer);
+                    return Ok(Some(answer));
+                }
+                Err(miss) => miss,
+            };
+            self.abandon();
+            misses.push(miss);
         }
-        Err(summary(misses))
+        Ok(None)
     }
 
-    /// Finds one of these nodes that answers, and returns it with the headers of its answer.
+    /// Finds one of these nodes that answers, and returns it with the headers of its answer. A page is the last resort,
+    /// because a proxy may refuse only the probe.
     async fn alive(
         &self,
-        nodes: &[usize],
-        misses: &mut Vec<Failure>,
+        nodes: &mut Vec<usize>,
+        misses: &mut Misses,
     ) -> Result<Option<(usize, HeaderMap)>, Failure> {
         if let Choice { node, answer: Some(answer) } = &*lock(&self.choice)
             && nodes.contains(node)
@@ -188,17 +223,19 @@ impl Remote {
         }
         // A node that knows no other member may have lost its data. Unless it is the chosen one, it is only a fallback.
         let chosen = self.chosen();
-        let rank = |(node, response): &Reply| match Status::of_headers(response.headers()) {
-            Some(status) if status.members == 1 && *node != chosen => Rank::Stale,
-            _ => rank_of(response),
+        let rank = |answer: &Answer| match Status::of_headers(&answer.headers) {
+            Some(status) if status.members == 1 && answer.node != chosen => Rank::Stale,
+            _ => rank_of(answer),
         };
-        let reply = self.race(nodes, &self.probe()?, Rank::Current, rank, misses).await;
-        Ok(reply.map(|(node, response)| (node, response.headers().clone())))
+        let (probe, mut failed_probes) = (self.probe()?, Misses::default());
+        let answer = self.race(nodes, &probe, Rank::Current, rank, &mut failed_probes).await;
+        misses.add_probes(failed_probes);
+        Ok(answer.map(|answer| (answer.node, answer.headers)))
     }
 
     /// Every version has this route, and every token may use it.
-    pub(super) fn probe(&self) -> Result<Request, Failure> {
-        Ok(self.request(Method::HEAD, &["v1", "members"])?.build()?)
+    pub(super) fn probe(&self) -> Result<Call, Failure> {
+        Call::new(self.request(Method::HEAD, &["v1", "members"])?, Expected::Data)
     }
 
     /// Waits until another node is current, and chooses it. A single URL may be a load balancer, so it is asked itself.
@@ -209,21 +246,15 @@ impl Remote {
             if self.take_blind_try() {
                 return;
             }
-            let round = async {
-                self.race(
-                    &others,
-                    &self.probe().ok()?,
-                    Rank::Current,
-                    |it| rank_of(&it.1),
-                    &mut Vec::new(),
-                )
-                .await
+            let round = || async {
+                let (probe, mut others) = (self.probe().ok()?, others.clone());
+                self.race(&mut others, &probe, Rank::Current, rank_of, &mut Misses::default()).await
             };
-            if let Ok(Some(reply)) = timeout(self.round_time(), round).await
-                && rank_of(&reply.1) == Rank::Current
-                && (self.has_several_nodes() || is_caught_up_with_others(&reply.1))
+            if let Some(answer) = self.first_round(round).await
+                && rank_of(&answer) == Rank::Current
+                && (self.has_several_nodes() || is_caught_up_with_others(&answer))
             {
-                self.choose(reply);
+                self.choose(&answer);
                 *lock(&self.blind_tries) = if self.has_several_nodes() { 0 } else { BLIND_TRIES };
                 return;
             }
@@ -240,37 +271,40 @@ impl Remote {
         *lock(&self.blind_tries) = 0;
     }
 
-    /// Returns the first reply that ranks high `enough`, or else the best one.
+    /// Returns the first answer that ranks high `enough`, or else the best one. It removes the `nodes` that have failed.
     async fn race(
         &self,
-        nodes: &[usize],
-        request: &Request,
+        nodes: &mut Vec<usize>,
+        call: &Call,
         enough: Rank,
-        rank: impl Fn(&Reply) -> Rank,
-        misses: &mut Vec<Failure>,
-    ) -> Option<Reply> {
-        let (mut waiting, mut running) = (nodes.iter(), FuturesUnordered::new());
-        let mut best: Option<Reply> = None;
+        rank: impl Fn(&Answer) -> Rank,
+        misses: &mut Misses,
+    ) -> Option<Answer> {
+        let (mut waiting, mut running) = (nodes.clone().into_iter(), FuturesUnordered::new());
+        let mut best: Option<Answer> = None;
         loop {
-            if let Some(&node) = waiting.next() {
-                running.push(async move { (node, self.attempt(node, request).await) });
+            if let Some(node) = waiting.next() {
+                running.push(async move { (node, self.attempt(node, call).await) });
             }
             let has_more = waiting.len() > 0;
-            let outcome = if has_more || best.is_some() {
+            // A page is no reason to give up on a slow node.
+            let outcome = if has_more || best.as_ref().is_some_and(|best| !best.is_page) {
                 timeout(HEDGE_AFTER, running.next()).await.unwrap_or(None)
             } else {
                 running.next().await
             };
             match outcome {
-                Some((node, Ok(response))) => {
-                    let reply = (node, response);
-                    if rank(&reply) >= enough {
-                        return Some(reply);
-                    } else if best.as_ref().is_none_or(|best| rank(best) < rank(&reply)) {
-                        best = Some(reply);
+                Some((_, Ok(answer))) => {
+                    if rank(&answer) >= enough {
+                        return Some(answer);
+                    } else if best.as_ref().is_none_or(|best| rank(best) < rank(&answer)) {
+                        best = Some(answer);
                     }
                 }
-                Some((_, Err(miss))) => misses.push(miss.error),
+                Some((node, Err(miss))) => {
+                    nodes.retain(|other| *other != node);
+                    misses.push(miss);
+                }
                 None if has_more => {}
                 None => return best,
             }
@@ -278,26 +312,16 @@ impl Remote {
     }
 }
 
-fn rank_of(response: &Response) -> Rank {
-    match Status::of_headers(response.headers()) {
+fn rank_of(answer: &Answer) -> Rank {
+    match Status::of_headers(&answer.headers) {
+        _ if answer.is_page => Rank::Page,
         Some(status) if status.is_caught_up() => Rank::Current,
         Some(_) => Rank::Stale,
-        None if response.status().is_success() => Rank::Current,
-        None => Rank::Doubtful,
+        None if answer.status.is_success() => Rank::Current,
+        None => Rank::Refusal,
     }
 }
 
-fn is_caught_up_with_others(response: &Response) -> bool {
-    Status::of_headers(response.headers()).is_some_and(Status::is_caught_up_with_others)
-}
-
-/// One error for all nodes that were tried.
-fn summary(mut misses: Vec<Failure>) -> Failure {
-    if misses.len() == 1 {
-        return misses.remove(0);
-    }
-    let mut lines = Vec::from_iter(misses.iter().map(|miss| format!("\n  {miss}")));
-    // Loops only report a reason that has changed.
-    lines.sort();
-    format!("no node could answer:{}", lines.concat()).into()
+fn is_caught_up_with_others(answer: &Answer) -> bool {
+    Status::of_headers(&answer.headers).is_some_and(Status::is_caught_up_with_others)
 }

@@ -6,16 +6,19 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use gossiperd_api::access::is_local;
+use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::redirect::Policy;
 use reqwest::{Request, Url};
 
-use super::cause;
 use super::credentials::authorities;
+use super::errors::cause;
 use crate::{Failure, Target, lock, note};
 
 /// Servers close a connection that was idle for some seconds or more. A message that is sent at this
 /// moment would be lost.
 const IDLE_MAX: Duration = Duration::from_secs(1);
+/// Connecting gets this time even if `--timeout` is shorter, because the addresses of a name divide it.
+const CONNECT_TIME_MIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Node {
     connector: Arc<Connector>,
@@ -82,6 +85,23 @@ impl Node {
         self.url.origin().ascii_serialization()
     }
 
+    /// The proxy that the environment names for a request to this node, without its password.
+    pub(super) fn proxy(&self, url: &Url) -> Option<String> {
+        if self.connector.is_loopback {
+            return None;
+        }
+        let proxy = Matcher::from_system().intercept(&url.as_str().parse().ok()?)?;
+        Some(proxy.uri().to_string())
+    }
+
+    /// The URL of a request, for an error. It names the proxy, which may be what has failed.
+    pub(super) fn route(&self, url: &Url) -> String {
+        match self.proxy(url) {
+            Some(proxy) => format!("{url} (through the proxy {proxy})"),
+            None => url.to_string(),
+        }
+    }
+
     /// Copies a request for this node, without the parameters that are `left_out`.
     pub(super) fn address(&self, request: &Request, left_out: &[&str]) -> Result<Request, Failure> {
         let (mut url, base) = (self.url.clone(), self.url.path());
@@ -132,6 +152,9 @@ fn client(
         let client = reqwest::Client::builder().redirect(redirects()).pool_idle_timeout(IDLE_MAX);
         // HTTP/2 would put a new stream on the connection that has just gone silent.
         let client = client.http1_only();
+        // Each address of a name gets its share of this time, so a dead machine can't use it all. The time ends before
+        // `--timeout`, so that the command knows that it has sent nothing.
+        let client = client.connect_timeout((args.timeout / 10 * 9).max(CONNECT_TIME_MIN));
         // The proxy that `http_proxy` names can't reach this machine's loopback.
         if is_loopback { client.no_proxy() } else { client }
     };

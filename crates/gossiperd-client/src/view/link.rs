@@ -17,7 +17,7 @@ use super::entry::{Entry, Removal};
 use super::input::Input;
 use super::trust::Claim;
 use crate::events::Block;
-use crate::remote::{NodeState, Remote, Status, refusal};
+use crate::remote::{NodeState, Remote, Status, may_pass, refusal};
 use crate::stream::{Care, Item, Stream};
 use crate::{Failure, RETRY_PAUSE, is_hopeless, note, notes};
 
@@ -121,18 +121,14 @@ impl<'a> Link<'a> {
     ) -> Result<Result<Stream<'a>, Failure>, Failure> {
         loop {
             let error = match self.open().await {
-                Ok(response) => {
-                    let stream = Stream::new(self.remote, response, Care::Vigilant);
-                    return if deadline.is_some() { stream.map(Ok) } else { Ok(stream) };
-                }
+                Ok(response) => return Ok(Ok(Stream::new(self.remote, response, Care::Vigilant))),
                 Err(error) => error,
             };
-            let status = refusal(&error);
             if is_hopeless(&error) {
                 return Err(error);
             }
             let Some(deadline) = deadline else { return Ok(Err(error)) };
-            if status.is_some_and(|it| !it.is_server_error()) || Instant::now() >= deadline {
+            if !may_pass(&error) || Instant::now() >= deadline {
                 return Err(error);
             }
             self.report(format!("waiting for a node: {error}"));

@@ -1,6 +1,7 @@
 //! `gossiperd set` and `gossiperd remove`.
 
 use std::io::{self, IsTerminal as _, Read as _};
+use std::time::Duration;
 
 use gossiperd_api::answer::RemovedKeys;
 use gossiperd_api::request::Prefix;
@@ -19,6 +20,9 @@ use super::rollback::Overtaken;
 use super::{confirm, warn_if_isolated, warn_if_pattern, writer};
 use crate::Failure;
 use crate::cli::{ChangeArgs, RemoveArgs, SetArgs};
+
+/// How long a node may take to remove a prefix. A million keys take about a minute.
+const REMOVAL_TIME_MAX: Duration = Duration::from_secs(3600);
 
 fn with_flags<'a>(topic: &'a str, key: &'a str, flags: &'a ChangeArgs) -> Write<'a> {
     Write {
@@ -112,7 +116,8 @@ async fn remove_prefix(
     // Waiting needs the id of each tombstone.
     if !reach.waits() && waiter.is_none() {
         let request = node.request(Method::DELETE, &["v1", "topics", &args.topic, "keys"])?;
-        match node.call(request.query(&Prefix { prefix: prefix.into() })).await {
+        let request = request.query(&Prefix { prefix: prefix.into() });
+        match node.call_patiently(request, REMOVAL_TIME_MAX).await {
             Ok(RemovedKeys { removed }) => {
                 warn_if_stale(node);
                 return print(removed.to_string());

@@ -131,7 +131,8 @@ impl<'a> Follower<'a> {
     }
 
     async fn connect(&self, request: RequestBuilder) -> Result<Stream<'a>, Failure> {
-        Stream::new(self.node, Stream::open(self.node, request, self.care()).await?, self.care())
+        let response = Stream::open(self.node, request, self.care()).await?;
+        Ok(Stream::new(self.node, response, self.care()))
     }
 
     /// Shows the events of one connection. Returns why it was lost, or `None` if `show` is done.
@@ -243,7 +244,7 @@ impl<'a> Follower<'a> {
             note(&format!("some messages may come again: {error}"));
         }
         let response = Stream::open_again(self.node, request, self.care()).await?;
-        Stream::new(self.node, response, self.care())
+        Ok(Stream::new(self.node, response, self.care()))
     }
 
     async fn acknowledge_last(&mut self) -> Result<(), Failure> {

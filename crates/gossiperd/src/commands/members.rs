@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use gossiperd_api::cluster::{Cluster, FormerMember, Members};
 use gossiperd_api::request::Leaving;
-use gossiperd_client::remote::{NodeState, Remote, Status, refusal};
+use gossiperd_client::remote::{NodeState, Remote, Status};
 use gossiperd_process::output::print;
 use reqwest::Method;
 use terminal_size::terminal_size;
@@ -20,38 +20,19 @@ use crate::cli::{ForgetArgs, LeaveArgs, MembersArgs};
 
 /// A node goes on handing over its messages for as long as that makes progress.
 const LEAVE_TIME: Duration = Duration::from_secs(24 * 3600);
-/// How often the command checks meanwhile that the node still answers.
-const PROBE_EVERY: Duration = Duration::from_secs(30);
 /// How long `members` waits for the cluster query. A node gives the other members a second to answer.
 const LAGS_TIME: Duration = Duration::from_secs(3);
 
 /// `gossiperd leave`.
 pub(crate) async fn leave(args: LeaveArgs) -> Result<(), Failure> {
-    let node = Remote::for_writes(&args.client.target())?.allow(LEAVE_TIME);
+    let node = Remote::for_writes(&args.client.target())?;
     if node.has_several_nodes() {
         return Err("give only one --url: that of the node that is to leave".into());
     }
     let request =
         node.request(Method::POST, &["v1", "leave"])?.query(&Leaving { force: args.force });
-    let probed = Remote::for_reads(&args.client.target())?;
-    let answer = tokio::select! {
-        biased;
-        answer = node.call::<FormerMember>(request) => answer?,
-        Err(error) = probe(&probed) => return Err(format!("{error}. The node may still leave").into()),
-    };
+    let answer: FormerMember = node.call_patiently(request, LEAVE_TIME).await?;
     print(format!("{} has left the cluster; you can stop it now", answer.name))
-}
-
-/// Returns only when the node has stopped answering.
-async fn probe(node: &Remote) -> Result<(), Failure> {
-    loop {
-        tokio::time::sleep(PROBE_EVERY).await;
-        let answer = node.send(node.request(Method::GET, &["healthz"])?).await;
-        // A proxy may not pass this path on.
-        if let Some(error) = answer.err().filter(|error| refusal(error).is_none()) {
-            return Err(error);
-        }
-    }
 }
 
 /// `gossiperd forget`.

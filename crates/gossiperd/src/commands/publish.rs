@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use gossiperd_api::Reach;
 use gossiperd_api::answer::{Batch, Sent};
-use gossiperd_client::remote::{Remote, idempotency_key, refusal};
+use gossiperd_client::remote::{Remote, idempotency_key, may_be_rotating, may_pass, refusal};
 use gossiperd_client::{RETRY_PAUSE, note};
 use reqwest::header::HeaderValue;
 use reqwest::{Method, RequestBuilder, StatusCode};
+use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
 use super::lines::Lines;
@@ -20,7 +21,7 @@ use crate::cli::PublishArgs;
 
 /// With this many lines, waiting for the disk takes a small part of the time. It is a guess.
 const BATCH_LINES: usize = 2_000;
-/// How long a request is repeated: enough for a node to restart.
+/// How long a request is retried: enough for a node to restart.
 const RETRY_TIME: Duration = Duration::from_secs(30);
 
 pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
@@ -30,14 +31,16 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
     }
     let (node, key) = (writer(&args.client, args.reach)?, args.idempotency_key.clone());
     let mut publisher = Publisher { node, key, args: &args };
-    if publisher.key.is_some() && !publisher.has_batches().await? {
-        return Err("--idempotency-key needs a newer node: this one would ignore it".into());
+    let mut has_batches = None;
+    if publisher.key.is_some() || publisher.node.has_several_nodes() {
+        has_batches = Some(publisher.has_batches().await?);
     }
-    if publisher.key.is_none()
-        && publisher.node.has_several_nodes()
-        && publisher.has_batches().await?
-    {
-        publisher.key = Some(idempotency_key()?);
+    match (&publisher.key, has_batches) {
+        (Some(_), Some(false)) => {
+            return Err("--idempotency-key needs a newer node: this one would ignore it".into());
+        }
+        (None, Some(true)) => publisher.key = Some(idempotency_key()?),
+        _ => {}
     }
     if let Some(message) = &args.message {
         let mut request = publisher.request("messages")?.body(message.clone());
@@ -50,16 +53,17 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
         note("type one message per line; Ctrl+D ends");
     }
     let mut input = Lines::new(io::stdin(), args.raw)?;
-    let (mut done, mut has_batches) = (0, false);
+    let mut done = 0;
     loop {
         let stopped_at = move |error: Failure| format!("stopped at line {}: {error}", done + 1);
         // The first line goes alone, so a `--reach` that can't be met publishes no more than that.
-        let lines = input.batch(if has_batches { BATCH_LINES } else { 1 }).map_err(stopped_at)?;
+        let lines_max = if done > 0 && has_batches == Some(true) { BATCH_LINES } else { 1 };
+        let lines = input.batch(lines_max).map_err(stopped_at)?;
         if lines.is_empty() {
             return Ok(());
         }
-        if done == 0 {
-            has_batches = publisher.has_batches().await.map_err(stopped_at)?;
+        if has_batches.is_none() {
+            has_batches = Some(publisher.has_batches().await.map_err(stopped_at)?);
         }
         let answer = publisher.send(&lines, done).await.map_err(stopped_at)?;
         done += lines.len();
@@ -85,11 +89,11 @@ impl Publisher<'_> {
     /// Tries an empty batch. Version 0.2 has no batches, and ignores idempotency keys. A proxy that
     /// was set up for it may also refuse the route.
     async fn has_batches(&self) -> Result<bool, Failure> {
-        let error = match self.node.send(self.request("batch")?.header("content-length", "0")).await
-        {
-            Ok(response) => return Ok(self.node.json::<Batch>(response).await.is_ok()),
-            Err(error) => error,
-        };
+        let mut request = self.request("batch")?.header("content-length", "0");
+        if self.node.has_several_nodes() {
+            request = request.header("idempotency-key", idempotency_key()?);
+        }
+        let Err(error) = self.node.call::<Batch>(request).await else { return Ok(true) };
         match refusal(&error) {
             // With a key, there is nothing to fall back on, and the reason matters.
             Some(StatusCode::FORBIDDEN) if self.key.is_none() => Ok(false),
@@ -103,20 +107,20 @@ impl Publisher<'_> {
         let key = self.key.as_ref();
         if let ([line], None) = (lines, key) {
             let request = self.request("messages")?.body(line.clone());
-            return Ok(Batch::from(&self.node.call::<Sent>(request).await?));
+            return Ok(Batch::from(&self.retry::<Sent>(request).await?));
         }
         // The node removes one carriage return, and a line may end with another.
         let body: Bytes =
             lines.iter().flat_map(|line| line.iter().chain(b"\r\n")).copied().collect();
         let request = self.request("batch")?.body(body);
-        let Some(key) = key else { return self.node.call(request).await };
+        let Some(key) = key else { return self.retry(request).await };
         // Another run may divide the same input into other batches.
-        self.repeat(request.header("idempotency-key", key).header("idempotency-offset", offset))
+        self.retry(request.header("idempotency-key", key).header("idempotency-offset", offset))
             .await
     }
 
-    /// Repeats a batch with an idempotency key until it works.
-    async fn repeat(&self, request: RequestBuilder) -> Result<Batch, Failure> {
+    /// Retries a request with an idempotency key until it works. Without a key, it only outlasts a token's rotation.
+    async fn retry<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, Failure> {
         let mut failing_since = None;
         loop {
             let attempt = request.try_clone().ok_or("the request is invalid")?;
@@ -124,8 +128,7 @@ impl Publisher<'_> {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
-            let is_final = refusal(&error)
-                .is_some_and(|it| !it.is_server_error() || it == StatusCode::INSUFFICIENT_STORAGE);
+            let is_final = !may_pass(&error) || (self.key.is_none() && !may_be_rotating(&error));
             if is_final || failing_since.is_some_and(|since: Instant| since.elapsed() > RETRY_TIME)
             {
                 return Err(error);

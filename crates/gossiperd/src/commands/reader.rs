@@ -121,8 +121,8 @@ impl<'a> Reader<'a> {
         let body = Confirmation { position: mark.position.clone() };
         let request = self.request()?.body(serde_json::to_vec(&body)?);
         let response = self.node.send(request).await?;
-        if response.status() != StatusCode::NO_CONTENT {
-            return Err(not_a_node(response.url()));
+        if response.status != StatusCode::NO_CONTENT {
+            return Err(not_a_node(&response.url));
         }
         self.acknowledged_bytes = mark.bytes;
         self.arrived = None;

@@ -29,9 +29,9 @@ pub(crate) async fn get(GetArgs { key: args, json }: GetArgs) -> Result<(), Fail
         warn_if_stale(&node);
     }
     let response = response?;
-    let id = response.headers().get("gossiper-id").ok_or_else(|| not_a_node(response.url()))?;
+    let id = response.headers.get("gossiper-id").ok_or_else(|| not_a_node(&response.url))?;
     let object = json!({ "id": id.to_str()?, "key": args.key });
-    let value = node.body(response).await?;
+    let value = response.body;
     if json {
         let (name, payload) = match str::from_utf8(&value) {
             Ok(text) => ("payload", text.into()),

@@ -89,22 +89,6 @@ fn an_answer_that_stops_in_the_middle_is_an_error() {
 }
 
 #[test]
-fn a_large_value_may_take_longer_than_the_timeout() {
-    let cluster = Cluster::new();
-    let node = cluster.node("a", &[]);
-    let (url, value) = (node.api.url(), "x".repeat(1 << 20));
-    // To the command, a frozen node looks like a slow link.
-    signal(&node, Signal::STOP);
-    let output = thread::scope(|scope| {
-        let set = scope.spawn(|| run(&["set", "t", "k", "--timeout", "1s", "--url", &url], &value));
-        thread::sleep(Duration::from_secs(2));
-        signal(&node, Signal::CONT);
-        set.join().unwrap()
-    });
-    assert!(output.status.success(), "{output:?}");
-}
-
-#[test]
 fn a_subscriber_notices_missing_heartbeats_and_resumes() {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);

@@ -1,0 +1,213 @@
+//! Why a request has failed, for callers and in words.
+
+use std::error::Error;
+use std::fmt;
+use std::time::Duration;
+
+use gossiperd_api::{Code, ErrorBody};
+use humantime::format_duration;
+use reqwest::header::LOCATION;
+use reqwest::{StatusCode, Url};
+
+use super::{Answer, Call, Remote};
+use crate::Failure;
+
+/// An answer that isn't a node's success.
+#[derive(Debug)]
+pub(super) struct Refused {
+    status: StatusCode,
+    pub(super) reason: String,
+    code: Option<Code>,
+    /// See [`may_be_rotating`].
+    pub(super) may_be_rotating: bool,
+    /// The answer is a page, and the node at another URL may be back soon.
+    awaits_other_node: bool,
+}
+
+impl fmt::Display for Refused {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.reason.fmt(f)
+    }
+}
+
+impl Error for Refused {}
+
+/// The status of the answer, if the error is one.
+pub fn refusal(error: &Failure) -> Option<StatusCode> {
+    error.downcast_ref::<Refused>().map(|refused| refused.status)
+}
+
+/// The code of the answer, if the error is an answer that has one.
+pub fn code(error: &Failure) -> Option<Code> {
+    error.downcast_ref::<Refused>()?.code
+}
+
+/// Whether the error is the refusal of a token file that has just worked, so that the next attempt may succeed.
+pub fn may_be_rotating(error: &Failure) -> bool {
+    error.downcast_ref::<Refused>().is_some_and(|refused| refused.may_be_rotating)
+}
+
+/// Whether the same request may succeed later, without any change by the user.
+pub fn may_pass(error: &Failure) -> bool {
+    error.downcast_ref::<Refused>().is_none_or(|refused| {
+        is_passing(refused.status) || refused.may_be_rotating || refused.awaits_other_node
+    })
+}
+
+/// Whether the status says "not now", or "not here". Another node would only replicate a write back to a full one.
+pub(super) fn is_passing(status: StatusCode) -> bool {
+    (status.is_server_error() && status != StatusCode::INSUFFICIENT_STORAGE)
+        || matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS)
+}
+
+/// An attempt has failed at one URL, and may succeed at another.
+pub(super) struct Miss {
+    pub(super) error: Failure,
+    /// Whether a node may have carried out the request.
+    pub(super) may_have_applied: bool,
+}
+
+impl Miss {
+    pub(super) fn unapplied(error: impl Into<Failure>) -> Self {
+        Self { error: error.into(), may_have_applied: false }
+    }
+
+    pub(super) fn in_doubt(error: impl Into<Failure>) -> Self {
+        Self { error: error.into(), may_have_applied: true }
+    }
+}
+
+/// The failed attempts of one call, which become one error.
+#[derive(Default)]
+pub(super) struct Misses {
+    is_write: bool,
+    errors: Vec<Failure>,
+    /// An attempt of this write may have been applied. No later attempt can disprove that.
+    is_in_doubt: bool,
+}
+
+impl Misses {
+    pub(super) fn new(call: &Call) -> Self {
+        Self { is_write: call.is_write(), ..Self::default() }
+    }
+
+    pub(super) fn push(&mut self, miss: Miss) {
+        self.is_in_doubt |= self.is_write && miss.may_have_applied;
+        self.errors.push(miss.error);
+    }
+
+    /// Adds the failures of probes, which can't have applied the write.
+    pub(super) fn add_probes(&mut self, probes: Self) {
+        self.errors.extend(probes.errors);
+    }
+
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt
+    }
+
+    pub(super) fn forget_reasons(&mut self) {
+        self.errors.clear();
+    }
+
+    /// Returns one error for all attempts.
+    ///
+    /// If a URL has shown a page, callers get that page's status. For example, a proxy's 413 asks for a smaller batch.
+    pub(super) fn into_error(mut self) -> Failure {
+        let is_only = self.errors.len() == 1;
+        let is_decisive =
+            |error: &Failure| refusal(error).is_some() && (is_only || !may_pass(error));
+        match self.errors.iter().position(is_decisive) {
+            Some(index) => {
+                let refused = self.errors.remove(index).downcast().expect("it has a status");
+                self.ending_in(*refused)
+            }
+            None => self.words(None).into(),
+        }
+    }
+
+    pub(super) fn ending_in(self, refused: Refused) -> Failure {
+        let awaits_other_node = self.errors.iter().any(may_pass);
+        let reason = self.words(Some(refused.reason));
+        Refused { reason, awaits_other_node, ..refused }.into()
+    }
+
+    fn words(&self, last: Option<String>) -> String {
+        let mut reasons = Vec::from_iter(self.errors.iter().map(ToString::to_string).chain(last));
+        // Loops only report a reason that has changed.
+        reasons.sort();
+        let (text, separator) = match &reasons[..] {
+            [reason] => (reason.clone(), ". "),
+            _ => (format!("no node could answer:\n  {}", reasons.join("\n  ")), "\n"),
+        };
+        if self.is_in_doubt { text + separator + "The request may still take effect" } else { text }
+    }
+}
+
+impl Remote {
+    /// Puts a refusal into words: the node's own, if it has any.
+    pub(super) fn refused(&self, answer: &Answer) -> Refused {
+        let Answer { status, url, .. } = answer;
+        let (node, body) = (&self.nodes[answer.node], answer.error_body());
+        let code = body.as_ref().and_then(code_of);
+        let mut reason = if let Some(body) = body {
+            body.error
+        } else if status.is_success() {
+            not_a_node(url).to_string()
+        } else if let Some(target) = answer.headers.get(LOCATION) {
+            let target = String::from_utf8_lossy(target.as_bytes());
+            format!("{url} redirects to {target}: change --url to match")
+        } else if *status == StatusCode::NOT_FOUND {
+            let advice = "Is --url right, and is the node as new as this command?";
+            format!("{} answered {status}. {advice}", node.route(url))
+        } else {
+            format!("{} answered {status}", node.route(url))
+        };
+        // Another server doesn't get the token.
+        let origin = node.origin();
+        if url.origin().ascii_serialization() != origin {
+            reason += &format!(". {origin} redirects to {url}: change --url to match");
+        }
+        Refused { status: *status, reason, code, may_be_rotating: false, awaits_other_node: false }
+    }
+}
+
+/// Releases up to 0.6.0 send no codes. This is the only function that knows their sentences.
+fn code_of(body: &ErrorBody) -> Option<Code> {
+    body.code.or_else(|| (body.error == "the key has no value").then_some(Code::NoValue))
+}
+
+/// The outer errors only say that a request has failed.
+pub(super) fn cause(mut error: &dyn Error) -> String {
+    while let Some(deeper) = error.source() {
+        error = deeper;
+    }
+    error.to_string()
+}
+
+/// Advice for a connection that has failed. The errors of TLS only get here as text.
+pub(super) fn advice(cause: &str, has_proxy: bool) -> &'static str {
+    if cause.contains("CaUsedAsEndEntity") {
+        "The node's certificate is that of an authority: give it one with CA:FALSE"
+    } else if cause.contains("UnknownIssuer") || cause.contains("BadSignature") {
+        "--ca-file names the authority that has signed the node's certificate, and is read again when it changes"
+    } else if cause.contains("certificate") {
+        "Check the node's certificate, and the host in --url"
+    } else if cause.contains("corrupt message") {
+        "Does the node serve TLS? If not, begin --url with http://"
+    } else if has_proxy {
+        "Are the proxy and the node running? The variables http_proxy, https_proxy, and no_proxy choose the proxy"
+    } else {
+        "Is the node running? --url says where its API is"
+    }
+}
+
+pub(super) fn silent(route: &str, time: Duration) -> String {
+    format!(
+        "{route} has sent nothing for {}; --timeout sets how long to wait",
+        format_duration(time)
+    )
+}
+
+pub fn not_a_node(url: &Url) -> Failure {
+    format!("{url} doesn't answer like a node. --url says where a node's API is").into()
+}
