@@ -211,7 +211,6 @@ def used_bytes(volume):
 def scene(tmp_path, monkeypatch):
     interfaces = [name for _, name in socket.if_nameindex()]
     assert interfaces == ["lo"], "this test needs its own network: run .ci/clients switch"
-    run("ip link set lo up")
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     with Cluster(tmp_path) as cluster:
         yield Scene(cluster)
