@@ -1,28 +1,20 @@
 // The messages and keys under one name. types.d.ts documents them.
 
 import { Cache } from "./cache.js";
-import {
-  decoder,
-  duration,
-  encode,
-  entryOf,
-  header,
-  prefixOf,
-  revisionOf,
-  segment,
-} from "./encoding.js";
-import { RefusedError, UnavailableError } from "./errors.js";
+import { decoder, duration, encode, entryOf, prefixOf, revisionOf, segment } from "./encoding.js";
+import { RefusedError } from "./errors.js";
 import { exportOf, parse, planOf } from "./export.js";
 import { Hold } from "./hold.js";
+import { Listing } from "./listing.js";
 import { BYTES, NOT_IMPLEMENTED } from "./nodes.js";
 import { View } from "./view.js";
+import { sendOnce, withCondition } from "./writes.js";
 
 /** @import * as api from "../types.js" */
 /** @import { Closable, Nodes, Request } from "./nodes.js" */
 /** @import { OptionChecker } from "./options.js" */
 
 const LINE_FEED = 10;
-const LAST_CHARACTER = "\u{10ffff}";
 
 export class Topic {
   #gossiper;
@@ -30,6 +22,7 @@ export class Topic {
   #active;
   #options;
   #path;
+  #listing;
   #pattern;
 
   /**
@@ -43,6 +36,7 @@ export class Topic {
     this.#active = active;
     this.#options = options;
     this.#path = `/v1/topics/${segment(name)}`;
+    this.#listing = new Listing(nodes, this.#path);
     this.#pattern = name.replace(/[\\*>]/g, "\\$&");
   }
 
@@ -120,7 +114,7 @@ export class Topic {
     } catch (error) {
       if (!(error instanceof RefusedError) || error.status !== NOT_IMPLEMENTED) throw error;
     }
-    const entries = await this.#listAll(prefix, signal);
+    const entries = await this.#listing.all(prefixOf(prefix), signal);
     for (const { key } of entries) await this.remove(key, { signal });
     return entries.length;
   }
@@ -130,14 +124,16 @@ export class Topic {
     const { signal } = this.#options.check("entry", rest);
     segment(key);
     // A key is the first of those that begin with it.
-    const { value: data } = await this.#list(key, 1, signal).next();
+    const { value: data } = await this.#listing.each(key, 1, signal).next();
     return data?.key === key ? entryOf(this.name, data) : undefined;
   }
 
   /** @type {api.Topic["entries"]} */
   async entries(...rest) {
     const { prefix, signal } = this.#options.check("entries", rest);
-    return (await this.#listAll(prefix, signal)).map((data) => entryOf(this.name, data));
+    return (await this.#listing.all(prefixOf(prefix), signal)).map((data) =>
+      entryOf(this.name, data),
+    );
   }
 
   /** @type {api.Topic["revisions"]} */
@@ -172,7 +168,7 @@ export class Topic {
   /** @type {api.Topic["exportKeys"]} */
   async exportKeys(...rest) {
     const { prefix, signal } = this.#options.check("exportKeys", rest);
-    return exportOf(await this.#listAll(prefix, signal));
+    return exportOf(await this.#listing.all(prefixOf(prefix), signal));
   }
 
   /** @type {api.Topic["importKeys"]} */
@@ -180,7 +176,7 @@ export class Topic {
     // A misspelled `dryRun` must not write.
     const { prefix, prune = false, dryRun, signal } = this.#options.require("importKeys", rest);
     const items = parse(content, prefixOf(prefix));
-    const plan = planOf(items, await this.#listAll(prefix, signal), prune);
+    const plan = planOf(items, await this.#listing.all(prefixOf(prefix), signal), prune);
     if (dryRun) return plan;
     const unchanged = new Set(plan.unchanged);
     for (const { key, payload, ttl } of items) {
@@ -221,34 +217,6 @@ export class Topic {
     return this.#gossiper.latest(this.#pattern, ...rest);
   }
 
-  /** @param {string | undefined} prefix @param {AbortSignal} [signal] */
-  async #listAll(prefix, signal) {
-    const entries = [];
-    for await (const data of this.#list(prefixOf(prefix), 1000, signal)) entries.push(data);
-    return entries;
-  }
-
-  /**
-   * A node of version 0.4 can't select by prefix, so its list begins a little earlier.
-   * @param {string} prefix @param {number} limit @param {AbortSignal} [signal]
-   */
-  async *#list(prefix, limit, signal) {
-    const start = before(prefix);
-    const query = { limit, after: start };
-    const optional = prefix ? { prefix } : undefined;
-    const check = (/** @type {any} */ page) => checkPage(page, prefix);
-    const request = { path: `${this.#path}/keys`, query, optional, field: "keys", check, signal };
-    for (;;) {
-      const { body } = await this.#nodes.request(request);
-      for (const data of body.keys) {
-        if (data.key.startsWith(prefix)) yield data;
-        else if (!start.endsWith(LAST_CHARACTER) || !data.key.startsWith(start)) return;
-      }
-      if (!body.more) return;
-      query.after = body.next;
-    }
-  }
-
   /** @param {string} key @param {number} limit @param {AbortSignal} [signal] */
   async *#revisions(key, limit, signal) {
     const request = { path: `${this.#path}/history/${segment(key)}`, field: "changes", signal };
@@ -279,37 +247,16 @@ export class Topic {
     if (retry !== undefined && typeof retry !== "boolean") {
       this.#options.warn("the option retry is ignored unless it is true or false");
     }
-    const headers = conditionOf(ifMatch, ifAbsent);
-    if (headers) {
-      // Behind a load balancer, this makes a node refuse the write if it would ignore the header.
-      const query = { ...request.query, conditional: "true" };
-      request = { ...request, headers, query, needs: "conditions" };
-    }
-    return this.#writeOnce({ ...request, retry }, options);
+    return this.#write(withCondition({ ...request, retry }, ifMatch, ifAbsent), options);
   }
 
   /** @param {Request} request @param {BodyInit} body @param {api.PublishOptions} options */
   #publish(request, body, options) {
-    return this.#writeOnce({ ...request, method: "POST", body }, options);
+    return this.#write({ ...request, method: "POST", body }, options);
   }
 
-  /**
-   * Sends a write with an idempotency key, so that all attempts count as one.
-   * @param {Request} request @param {api.PublishOptions} options
-   */
-  async #writeOnce(request, { idempotencyKey = randomKey(), ...options }) {
-    const key = header("an idempotency key", idempotencyKey);
-    const headers = { ...request.headers, "idempotency-key": key };
-    try {
-      return await this.#write({ ...request, headers }, options);
-    } catch (error) {
-      if (error instanceof UnavailableError) error.idempotencyKey = idempotencyKey;
-      throw error;
-    }
-  }
-
-  /** @param {Request} request @param {api.WriteOptions} options */
-  async #write(request, { reach, zones, reachTimeout = 5000, signal }) {
+  /** @param {Request} request @param {api.PublishOptions} options */
+  async #write(request, { reach, zones, reachTimeout = 5000, idempotencyKey, signal }) {
     if (reach !== undefined || zones !== undefined) {
       request.query = {
         ...request.query,
@@ -319,43 +266,8 @@ export class Topic {
       };
       request.wait = reachTimeout;
     }
-    const { status, body } = await this.#nodes.request({ field: "id", ...request, signal });
+    const write = { field: "id", ...request, signal };
+    const { status, body } = await sendOnce(this.#nodes, write, idempotencyKey);
     return { reached: status !== 202, at: [], lacking: [], ...body };
   }
-}
-
-/**
- * Leaving out a damaged key would make it look absent.
- * @param {{ keys: any[] }} page @param {string} prefix
- */
-function checkPage({ keys }, prefix) {
-  const entry = keys.find((it) => it.damaged && it.key.startsWith(prefix));
-  if (!entry) return;
-  throw new UnavailableError(`the key ${JSON.stringify(entry.key)} is damaged: ${entry.error}`);
-}
-
-/**
- * @param {string} [ifMatch] @param {boolean} [ifAbsent]
- * @returns {Record<string, string> | undefined}
- */
-function conditionOf(ifMatch, ifAbsent) {
-  if (ifMatch === undefined) return ifAbsent ? { "if-none-match": "*" } : undefined;
-  if (ifAbsent) throw new TypeError("a write takes ifMatch or ifAbsent, not both");
-  const id = header("ifMatch", ifMatch).replaceAll('"', "");
-  return { "if-match": id === "*" ? id : `"${id}"` };
-}
-
-/** Returns a name that sorts shortly before `prefix`. @param {string} prefix */
-function before(prefix) {
-  const characters = [...prefix];
-  const last = characters.pop()?.codePointAt(0) ?? 0;
-  if (last <= 1) return characters.join("");
-  // Surrogates aren't characters.
-  const previous = String.fromCodePoint(last === 0xe000 ? 0xd7ff : last - 1);
-  return characters.join("") + previous + LAST_CHARACTER;
-}
-
-/** Pages without HTTPS lack `crypto.randomUUID`. */
-function randomKey() {
-  return btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(18))));
 }

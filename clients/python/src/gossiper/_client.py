@@ -17,13 +17,14 @@ from ._latest import Latest
 from ._models import (
     Member,
     Message,
+    json_of,
 )
 from ._nodes import MEMBERS, Nodes, Request
 from ._reader import Reader
 from ._routes import Routes
 from ._stream import Stream
 from ._subscription import Subscription
-from ._topic import Topic, json_of
+from ._topic import Topic
 
 
 class Gossiper:

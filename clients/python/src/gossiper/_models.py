@@ -2,9 +2,14 @@
 
 import base64
 import json
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
+
+import httpx
+
+from ._errors import GossiperError
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +139,15 @@ class Member:
     connected: bool
     addresses: list[str]
     zone: str | None = None
+
+
+def json_of(response: httpx.Response, field: str) -> dict[str, Any]:
+    """Parses an answer. A node's answer always has `field`."""
+    with suppress(ValueError):
+        answer = response.json()
+        if isinstance(answer, dict) and field in answer:
+            return answer
+    raise GossiperError(f"{response.url} doesn't answer like a node")
 
 
 def payload_of(data: dict[str, Any]) -> bytes:

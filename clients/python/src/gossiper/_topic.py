@@ -2,10 +2,8 @@
 
 import os
 import re
-import uuid
 from collections.abc import AsyncGenerator, Iterable
-from contextlib import aclosing, suppress
-from functools import partial
+from contextlib import aclosing
 from typing import TYPE_CHECKING, Any
 
 import httpx
@@ -15,15 +13,15 @@ from ._arguments import (
     condition,
     duration,
     encode,
-    header,
     prefix_of,
     segment,
 )
 from ._cache import Cache
-from ._errors import GossiperError, RefusedError, UnavailableError
+from ._errors import RefusedError
 from ._follower import Follower
 from ._hold import Hold
 from ._latest import Latest
+from ._listing import Listing
 from ._models import (
     BatchReceipt,
     Change,
@@ -31,13 +29,14 @@ from ._models import (
     Message,
     Receipt,
     Revision,
-    change_of,
+    json_of,
     revision_of,
 )
 from ._nodes import BYTES, NOT_IMPLEMENTED, Request
 from ._opening import Opening
 from ._subscription import Subscription
 from ._view import View
+from ._writes import add_condition, send_once
 
 if TYPE_CHECKING:
     from ._client import Gossiper
@@ -54,6 +53,7 @@ class Topic:
         self.name = name
         self._gossiper, self._nodes = gossiper, gossiper._nodes
         self._path = f"/v1/topics/{segment(name)}"
+        self._listing = Listing(self._nodes, name, self._path)
         self._pattern = re.sub(r"[\\*>]", r"\\\g<0>", name)
 
     async def publish(
@@ -67,7 +67,7 @@ class Topic:
     ) -> Receipt:
         """Publishes a message. Subscribers get it once, however many attempts it takes."""
         request = self._write("POST", "messages", encode(payload), reach, zones, reach_timeout)
-        return _receipt(await self._send_once(request, idempotency_key))
+        return _receipt(await send_once(self._nodes, request, idempotency_key))
 
     async def publish_batch(
         self,
@@ -87,7 +87,7 @@ class Topic:
         # The node strips one CRLF, so a CR at the end of a payload survives.
         body = b"".join(line + b"\r\n" for line in lines)
         request = self._write("POST", "batch", body, reach, zones, reach_timeout)
-        response = await self._send_once(request, idempotency_key)
+        response = await send_once(self._nodes, request, idempotency_key)
         answer = json_of(response, "ids")
         return BatchReceipt(ids=answer["ids"], **_reach(response, answer))
 
@@ -120,8 +120,8 @@ class Topic:
             request.query["lifetime"] = duration("ttl", ttl)
         elif lifetime is not None:
             request.query["lifetime"] = duration("lifetime", lifetime)
-        _add_condition(request, condition(if_match, if_absent))
-        return _receipt(await self._send_once(request, idempotency_key, retry))
+        add_condition(request, condition(if_match, if_absent))
+        return _receipt(await send_once(self._nodes, request, idempotency_key, retry))
 
     async def remove(
         self,
@@ -136,8 +136,8 @@ class Topic:
     ) -> Receipt:
         """Removes a key, whether or not it has a value, or only the value `if_match` names."""
         request = self._write("DELETE", f"keys/{segment(key)}", None, reach, zones, reach_timeout)
-        _add_condition(request, condition(if_match, False))
-        return _receipt(await self._send_once(request, idempotency_key, retry))
+        add_condition(request, condition(if_match, False))
+        return _receipt(await send_once(self._nodes, request, idempotency_key, retry))
 
     async def remove_prefix(self, prefix: str) -> int:
         """Removes the keys that begin with `prefix`, and returns how many the node had."""
@@ -176,13 +176,13 @@ class Topic:
         """Returns the value of a key with its id, time, and author, or `None`."""
         segment(key)
         # A key is the first of those that begin with it.
-        async with aclosing(self._list(key, limit=1)) as entries:
+        async with aclosing(self._listing.each(key, limit=1)) as entries:
             entry = await anext(entries, None)
         return entry if entry and entry.key == key else None
 
     async def entries(self, *, prefix: str = "") -> list[Change]:
         """Returns the keys that begin with `prefix`, with their values, sorted by key."""
-        return [entry async for entry in self._list(prefix_of(prefix), limit=1000)]
+        return await self._listing.all(prefix_of(prefix))
 
     async def revisions(self, key: str, *, limit: int | None = None) -> list[Revision]:
         """Returns the history of a key, newest first."""
@@ -249,7 +249,7 @@ class Topic:
             if key not in unchanged:
                 request = self._write("PUT", f"keys/{segment(key)}", payload, None, None, 0)
                 request.query = {"lifetime": f"{lifetime_ms}ms"} if lifetime_ms else {}
-                await self._send_once(request, None)
+                await send_once(self._nodes, request, None)
         for key in plan.removed:
             await self.remove(key)
         return plan
@@ -307,23 +307,6 @@ class Topic:
         file = None if cache is None else Cache(cache, self.name, prefix)
         return Follower(self._nodes, self._pattern, prefix_of(prefix), file, renewals)
 
-    async def _list(self, prefix: str, limit: int) -> AsyncGenerator[Change, None]:
-        """A node of version 0.4 can't select by prefix, so its list begins a little earlier."""
-        request = Request("GET", f"{self._path}/keys", {"limit": limit})
-        request.check = partial(_check_page, prefix)
-        if prefix:
-            request.optional["prefix"], request.query["after"] = prefix, _before(prefix)
-        while True:
-            page = json_of(await self._nodes.request(request), "keys")
-            for data in page["keys"]:
-                if data["key"].startswith(prefix):
-                    yield change_of(self.name, data)
-                elif data["key"] > prefix:
-                    return
-            if not page["more"]:
-                return
-            request.query["after"] = page["next"]
-
     async def _revisions(self, key: str, limit: int) -> AsyncGenerator[Revision, None]:
         path = f"{self._path}/history/{segment(key)}"
         request = Request("GET", path, {"limit": limit}, needs="history")
@@ -350,51 +333,6 @@ class Topic:
             request.query = {**wanted, "timeout": duration("reach_timeout", wait)}
             request.wait = wait
         return request
-
-    async def _send_once(
-        self, request: Request, key: str | None, retry: bool = True
-    ) -> httpx.Response:
-        """Sends a write with an idempotency key, so that all attempts count as one."""
-        key = uuid.uuid4().hex if key is None else key
-        request.headers[b"Idempotency-Key"] = header("an idempotency key", key)
-        try:
-            return await self._nodes.request(request, retry=retry)
-        except UnavailableError as error:
-            error.idempotency_key = key
-            raise
-
-
-def json_of(response: httpx.Response, field: str) -> dict[str, Any]:
-    """Parses an answer. A node's answer always has `field`."""
-    with suppress(ValueError):
-        answer = response.json()
-        if isinstance(answer, dict) and field in answer:
-            return answer
-    raise GossiperError(f"{response.url} doesn't answer like a node")
-
-
-def _add_condition(request: Request, headers: dict[bytes, bytes]) -> None:
-    if headers:
-        request.headers |= headers
-        request.needs = "conditions"
-        # Behind a load balancer, this makes a node refuse the write if it would ignore the header.
-        request.query["conditional"] = "true"
-
-
-def _before(prefix: str) -> str:
-    """Returns a name that sorts shortly before `prefix`."""
-    last = ord(prefix[-1])
-    if last <= 1:
-        return prefix[:-1]
-    # Surrogates aren't characters.
-    return prefix[:-1] + chr(0xD7FF if last == 0xE000 else last - 1) + "\U0010ffff"
-
-
-def _check_page(prefix: str, response: httpx.Response) -> None:
-    """Leaving out a damaged key would make it look absent."""
-    for entry in json_of(response, "keys")["keys"]:
-        if entry.get("damaged") and entry["key"].startswith(prefix):
-            raise UnavailableError(f"the key {entry['key']!r} is damaged: {entry.get('error')}")
 
 
 def _receipt(response: httpx.Response) -> Receipt:

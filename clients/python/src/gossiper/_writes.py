@@ -1,0 +1,30 @@
+"""The parts that all writes share: conditions and idempotency keys."""
+
+import uuid
+
+import httpx
+
+from ._arguments import header
+from ._errors import UnavailableError
+from ._nodes import Nodes, Request
+
+
+def add_condition(request: Request, headers: dict[bytes, bytes]) -> None:
+    if headers:
+        request.headers |= headers
+        request.needs = "conditions"
+        # Behind a load balancer, this makes a node refuse the write if it would ignore the header.
+        request.query["conditional"] = "true"
+
+
+async def send_once(
+    nodes: Nodes, request: Request, key: str | None, retry: bool = True
+) -> httpx.Response:
+    """Sends a write with an idempotency key, so that all attempts count as one."""
+    key = uuid.uuid4().hex if key is None else key
+    request.headers[b"Idempotency-Key"] = header("an idempotency key", key)
+    try:
+        return await nodes.request(request, retry=retry)
+    except UnavailableError as error:
+        error.idempotency_key = key
+        raise
