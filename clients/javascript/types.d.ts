@@ -80,7 +80,7 @@ export interface RevisionsOptions extends Abortable {
 }
 
 export interface RestoreOptions extends WriteOptions {
-  /** The id of a revision. The default is the previous value. */
+  /** The id of a revision. The default is the last value that differs from the current one. */
   id?: string | undefined;
 }
 

@@ -11,6 +11,11 @@ export function encode(payload) {
   throw new TypeError("expected a string or a Uint8Array: use JSON.stringify() for other values");
 }
 
+/** @param {Uint8Array} one @param {Uint8Array} other */
+export function isEqual(one, other) {
+  return one.length === other.length && one.every((byte, index) => byte === other[index]);
+}
+
 /** @param {{ payload?: string, payload_base64: string }} data */
 export function contentOf(data) {
   if (data.payload !== undefined) return { text: data.payload, payload: encode(data.payload) };

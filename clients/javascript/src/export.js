@@ -1,6 +1,6 @@
 // The files of `gossiperd export` and `import`: JSON Lines, with one key per line.
 
-import { contentOf, encode } from "./encoding.js";
+import { contentOf, encode, isEqual } from "./encoding.js";
 
 /** @import { ImportPlan } from "../types.js" */
 /** @typedef {{ key: string, payload: Uint8Array<ArrayBuffer>, ttl: number | undefined }} Item */
@@ -71,11 +71,6 @@ export function planOf(items, entries, prune) {
     } else plan.unchanged.push(key);
   }
   return { ...plan, removed: prune ? [...present.keys()] : [] };
-}
-
-/** @param {Uint8Array} one @param {Uint8Array} other */
-function isEqual(one, other) {
-  return one.length === other.length && one.every((byte, index) => byte === other[index]);
 }
 
 /** @param {Uint8Array} bytes */

@@ -1,7 +1,16 @@
 // The messages and keys under one name. types.d.ts documents them.
 
 import { Cache } from "./cache.js";
-import { decoder, duration, encode, entryOf, prefixOf, revisionOf, segment } from "./encoding.js";
+import {
+  decoder,
+  duration,
+  encode,
+  entryOf,
+  isEqual,
+  prefixOf,
+  revisionOf,
+  segment,
+} from "./encoding.js";
 import { RefusedError } from "./errors.js";
 import { exportOf, parse, planOf } from "./export.js";
 import { Hold } from "./hold.js";
@@ -157,7 +166,10 @@ export class Topic {
     const present = await this.entry(key, { signal: options.signal });
     const condition = present ? { ifMatch: present.id } : { ifAbsent: true };
     for await (const it of this.#revisions(key, 100, options.signal)) {
-      if (it.payload && (id === undefined ? !it.isCurrent : it.id === id)) {
+      if (!it.payload) continue;
+      // A renewal, or a job that has run twice, repeats the current value.
+      const repeats = it.isCurrent || (present && isEqual(it.payload, present.payload));
+      if (id === undefined ? !repeats : it.id === id) {
         return this.set(key, it.payload, { ...options, ...condition, ttl: it.ttl });
       }
     }

@@ -77,6 +77,21 @@ test("the history names authors and restores values", async (cluster) => {
   await assert.rejects(topic.restore("a/b", ids[0]), TypeError);
 });
 
+test("a restore skips the writes that repeat the current value", async (cluster) => {
+  const topic = cluster.client(await cluster.newestNode()).topic("t");
+  const extend = (lists) => lists.flatMap((list) => ["on", "off", ""].map((it) => [...list, it]));
+  for (const values of extend(extend(extend([[]])))) {
+    const [key, ids] = [`k${values}`, []];
+    for (const value of values) ids.push((await topic.set(key, value)).id);
+    // With an id, even the current value is written again.
+    assert.ok(!ids.includes((await topic.restore(key, { id: ids.at(-1) })).id));
+    const earlier = values.findLast((it) => it !== values.at(-1));
+    if (earlier === undefined) await assert.rejects(topic.restore(key), /no earlier value/);
+    else await topic.restore(key);
+    assert.equal(await topic.get(key), earlier ?? values[0]);
+  }
+});
+
 test("prefixes select keys", async (cluster) => {
   const topic = cluster.client(await cluster.node()).topic("t");
   for (const key of ["a", "a.\u{10ffff}z", "a/", "a/1", "a/ü", "a0"]) await topic.set(key, key);

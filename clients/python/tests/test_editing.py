@@ -1,5 +1,6 @@
 """Conditional writes, history, prefixes, export, and import."""
 
+import itertools
 import json
 import subprocess
 
@@ -83,6 +84,21 @@ def test_the_history_names_authors_and_restores_values(cluster):
     for key, id in [("a/b", removal.id), ("unknown", None)]:
         with pytest.raises(LookupError):
             topic.restore(key, id)
+
+
+def test_a_restore_skips_the_writes_that_repeat_the_current_value(cluster):
+    topic = cluster.client(cluster.node(program=NEWEST)).topic("t")
+    for values in itertools.product(["on", "off", ""], repeat=3):
+        key = f"k{values}"
+        ids = [topic.set(key, value).id for value in values]
+        # With an id, even the current value is written again.
+        assert topic.restore(key, ids[-1]).id not in ids
+        if earlier := [it for it in values if it != values[-1]]:
+            topic.restore(key)
+            assert topic.get(key) == earlier[-1]
+        else:
+            with pytest.raises(LookupError, match="no earlier value"):
+                topic.restore(key)
 
 
 def test_prefixes_select_keys(cluster):

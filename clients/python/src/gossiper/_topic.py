@@ -207,13 +207,16 @@ class Topic:
     ) -> Receipt:
         """Sets a key to the value of the revision `id`, or else to its previous value.
 
+        The previous value is the last one that differs from the current value.
         It raises `LookupError` if the history has no such value, and `ConflictError` if the key
         changes meanwhile.
         """
         present = await self.entry(key)
         async with aclosing(self._revisions(key, 100)) as revisions:
             async for it in revisions:
-                is_wanted = it.id == id if id else it.payload is not None and not it.is_current
+                # A renewal, or a job that has run twice, repeats the current value.
+                repeats = it.is_current or (present is not None and it.payload == present.payload)
+                is_wanted = it.id == id if id else not repeats
                 if is_wanted and it.payload is not None:
                     return await self.set(
                         key,
