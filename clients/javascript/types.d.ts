@@ -281,7 +281,10 @@ export interface Topic {
   revisions(key: string, options?: RevisionsOptions): Promise<Revision[]>;
   /** Sets a key to an earlier value. Throws a `RangeError` if its history has no such value. */
   restore(key: string, options?: RestoreOptions): Promise<Receipt>;
-  /** Returns the keys as JSON Lines, like `gossiperd export`. */
+  /**
+   * Returns the keys as JSON Lines, like `gossiperd export`. Throws an `UnavailableError` if the
+   * export would be empty at a node that isn't current.
+   */
   exportKeys(options?: PrefixOptions): Promise<string>;
   /** Sets the keys of an export. An invalid one throws a `TypeError` before any write. */
   importKeys(content: Payload, options?: ImportOptions): Promise<ImportPlan>;

@@ -1,6 +1,7 @@
 // Reads the keys of a topic, page by page.
 
 import { UnavailableError } from "./errors.js";
+import { statusOf } from "./status.js";
 
 /** @import { Nodes } from "./nodes.js" */
 
@@ -8,7 +9,7 @@ import { UnavailableError } from "./errors.js";
 const PAGE_MAX = 1000;
 const LAST_CHARACTER = "\u{10ffff}";
 
-/** Each method returns the keys that begin with `prefix`, sorted, as a node writes them. */
+/** Returns the keys that begin with a prefix, sorted, as a node writes them. */
 export class Listing {
   #nodes;
   #path;
@@ -20,29 +21,67 @@ export class Listing {
   }
 
   /** @param {string} prefix @param {AbortSignal} [signal] */
+  async first(prefix, signal) {
+    for await (const { entries } of this.#pages(prefix, 1, signal)) {
+      if (entries.length > 0) return entries[0];
+    }
+    return undefined;
+  }
+
+  /** @param {string} prefix @param {AbortSignal} [signal] */
   async all(prefix, signal) {
-    const entries = [];
-    for await (const data of this.each(prefix, PAGE_MAX, signal)) entries.push(data);
-    return entries;
+    return (await this.#read(prefix, signal)).entries;
+  }
+
+  /**
+   * Like `all`, but only a node that has caught up can say that there are no keys. Another node
+   * may have missed the topic, and its empty export could replace a good backup.
+   * @param {string} prefix @param {AbortSignal} [signal]
+   */
+  async forExport(prefix, signal) {
+    const end = performance.now() + this.#nodes.retryFor;
+    for (let failures = 1; ; failures++) {
+      const { entries, state } = await this.#read(prefix, signal);
+      if (entries.length > 0 || ["caught_up", "unknown"].includes(state)) return entries;
+      if (performance.now() >= end) {
+        throw new UnavailableError(
+          "nothing was exported, because the node has no such keys, but it isn't current " +
+            `(${state}): export at another node`,
+        );
+      }
+      await this.#nodes.pause(failures, signal);
+    }
+  }
+
+  /**
+   * Returns all entries, and the state of the node that has sent the last page.
+   * @param {string} prefix @param {AbortSignal} [signal]
+   */
+  async #read(prefix, signal) {
+    const pages = [];
+    for await (const page of this.#pages(prefix, PAGE_MAX, signal)) pages.push(page);
+    return { entries: pages.flatMap((it) => it.entries), state: pages[pages.length - 1].state };
   }
 
   /**
    * A node of version 0.4 can't select by prefix, so its list begins a little earlier.
    * @param {string} prefix @param {number} limit @param {AbortSignal} [signal]
    */
-  async *each(prefix, limit, signal) {
+  async *#pages(prefix, limit, signal) {
     const start = before(prefix);
     const query = { limit, after: start };
     const optional = prefix ? { prefix } : undefined;
     const check = (/** @type {any} */ page) => checkPage(page, prefix);
     const request = { path: `${this.#path}/keys`, query, optional, field: "keys", check, signal };
+    const isWanted = (/** @type {any} */ data) => data.key.startsWith(prefix);
+    const isEarly = (/** @type {any} */ data) =>
+      start.endsWith(LAST_CHARACTER) && data.key.startsWith(start);
     for (;;) {
-      const { body } = await this.#nodes.request(request);
-      for (const data of body.keys) {
-        if (data.key.startsWith(prefix)) yield data;
-        else if (!start.endsWith(LAST_CHARACTER) || !data.key.startsWith(start)) return;
-      }
-      if (!body.more) return;
+      const { body, headers } = await this.#nodes.request(request);
+      /** @type {any[]} */
+      const keys = body.keys;
+      yield { entries: keys.filter(isWanted), state: statusOf(headers).state };
+      if (!body.more || keys.some((it) => !isWanted(it) && !isEarly(it))) return;
       query.after = body.next;
     }
   }

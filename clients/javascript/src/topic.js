@@ -133,16 +133,15 @@ export class Topic {
     const { signal } = this.#options.check("entry", rest);
     segment(key);
     // A key is the first of those that begin with it.
-    const { value: data } = await this.#listing.each(key, 1, signal).next();
+    const data = await this.#listing.first(key, signal);
     return data?.key === key ? entryOf(this.name, data) : undefined;
   }
 
   /** @type {api.Topic["entries"]} */
   async entries(...rest) {
     const { prefix, signal } = this.#options.check("entries", rest);
-    return (await this.#listing.all(prefixOf(prefix), signal)).map((data) =>
-      entryOf(this.name, data),
-    );
+    const entries = await this.#listing.all(prefixOf(prefix), signal);
+    return entries.map((data) => entryOf(this.name, data));
   }
 
   /** @type {api.Topic["revisions"]} */
@@ -180,7 +179,7 @@ export class Topic {
   /** @type {api.Topic["exportKeys"]} */
   async exportKeys(...rest) {
     const { prefix, signal } = this.#options.check("exportKeys", rest);
-    return exportOf(await this.#listing.all(prefixOf(prefix), signal));
+    return exportOf(await this.#listing.forExport(prefixOf(prefix), signal));
   }
 
   /** @type {api.Topic["importKeys"]} */

@@ -129,6 +129,23 @@ test("an import shows its plan, and keeps bytes and TTLs", async (cluster) => {
   assert.equal((await target.entry("added")).ttl, 600_000);
 });
 
+test("only a current node gives an empty export", async (cluster) => {
+  const [first, second] = await cluster.newestNodes(2);
+  const topic = cluster.client(first).topic("t");
+  assert.equal(await topic.exportKeys(), "");
+  assert.ok((await topic.set("known", "1", { reach: 2, reachTimeout: 60_000 })).reached);
+  await second.kill();
+  await topic.set("missed", "1");
+  await first.kill();
+  await second.start();
+  const hasty = cluster.client(second, { retryFor: 0 }).topic("t");
+  assert.match(await hasty.exportKeys(), /known/);
+  const refusal = { name: "UnavailableError", message: /nothing was exported.*at another node/ };
+  await assert.rejects(hasty.exportKeys({ prefix: "m" }), refusal);
+  await first.start();
+  assert.match(await cluster.client(second).topic("t").exportKeys({ prefix: "m" }), /missed/);
+});
+
 test("an import reads files as people save them, and names the line of a mistake", () => {
   const items = [
     { key: "a", payload: new TextEncoder().encode("ü}"), ttl: undefined },

@@ -142,6 +142,23 @@ def test_an_export_equals_that_of_the_command(cluster):
     assert subprocess.check_output(command).decode() == topic.export_keys()
 
 
+def test_only_a_current_node_gives_an_empty_export(cluster):
+    first, second = cluster.nodes(2, program=NEWEST)
+    topic = cluster.client(first).topic("t")
+    assert topic.export_keys() == ""
+    assert topic.set("known", "1", reach=2, reach_timeout=60).reached
+    second.kill()
+    topic.set("missed", "1")
+    first.kill()
+    second.start()
+    hasty = cluster.client(second, retry_for=0).topic("t")
+    assert "known" in hasty.export_keys()
+    with pytest.raises(UnavailableError, match=r"nothing was exported.*at another node"):
+        hasty.export_keys(prefix="m")
+    first.start()
+    assert "missed" in cluster.client(second).topic("t").export_keys(prefix="m")
+
+
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "utf-16-be"])
 def test_an_import_reads_files_as_people_save_them(encoding):
     for text in FILES["valid"]:

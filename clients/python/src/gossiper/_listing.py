@@ -1,41 +1,76 @@
 """Reads the keys of a topic, page by page."""
 
+import itertools
+import time
 from collections.abc import AsyncGenerator
+from contextlib import aclosing
 from functools import partial
+from typing import NamedTuple
 
 import httpx
 
 from ._errors import UnavailableError
 from ._models import Change, change_of, json_of
-from ._nodes import Nodes, Request
+from ._nodes import Nodes, Request, pause
+from ._status import CAUGHT_UP, UNKNOWN, Status
 
 # The most keys that a node puts on a page.
 PAGE_MAX = 1000
 
 
+class Page(NamedTuple):
+    entries: list[Change]
+    status: Status
+    """How current the node was that has sent the page."""
+
+
 class Listing:
-    """Each method returns the keys that begin with `prefix`, sorted, with their values."""
+    """Returns the keys that begin with a prefix, sorted, with their values."""
 
     def __init__(self, nodes: Nodes, topic: str, path: str) -> None:
         self._nodes, self._topic, self._path = nodes, topic, path
 
-    async def all(self, prefix: str) -> list[Change]:
-        return [entry async for entry in self.each(prefix, PAGE_MAX)]
+    async def first(self, prefix: str) -> Change | None:
+        async with aclosing(self._pages(prefix, 1)) as pages:
+            async for page in pages:
+                if page.entries:
+                    return page.entries[0]
+        return None
 
-    async def each(self, prefix: str, limit: int) -> AsyncGenerator[Change, None]:
+    async def all(self, prefix: str) -> list[Change]:
+        return [entry async for page in self._pages(prefix, PAGE_MAX) for entry in page.entries]
+
+    async def for_export(self, prefix: str) -> list[Change]:
+        """Like `all`, but only a node that has caught up can say that there are no keys.
+
+        Another node may have missed the topic, and its empty export could replace a good backup.
+        """
+        end = time.monotonic() + self._nodes.retry_for
+        for failures in itertools.count(1):
+            pages = [page async for page in self._pages(prefix, PAGE_MAX)]
+            entries, state = [it for page in pages for it in page.entries], pages[-1].status.state
+            if entries or state in (CAUGHT_UP, UNKNOWN):
+                return entries
+            if time.monotonic() >= end:
+                break
+            await pause(failures)
+        raise UnavailableError(
+            "nothing was exported, because the node has no such keys, but it isn't current "
+            f"({state}): export at another node"
+        )
+
+    async def _pages(self, prefix: str, limit: int) -> AsyncGenerator[Page, None]:
         """A node of version 0.4 can't select by prefix, so its list begins a little earlier."""
         request = Request("GET", f"{self._path}/keys", {"limit": limit})
         request.check = partial(_check_page, prefix)
         if prefix:
             request.optional["prefix"], request.query["after"] = prefix, _before(prefix)
         while True:
-            page = json_of(await self._nodes.request(request), "keys")
-            for data in page["keys"]:
-                if data["key"].startswith(prefix):
-                    yield change_of(self._topic, data)
-                elif data["key"] > prefix:
-                    return
-            if not page["more"]:
+            response = await self._nodes.request(request)
+            page = json_of(response, "keys")
+            wanted = [it for it in page["keys"] if it["key"].startswith(prefix)]
+            yield Page([change_of(self._topic, it) for it in wanted], Status.of(response))
+            if not page["more"] or any(it["key"][: len(prefix)] > prefix for it in page["keys"]):
                 return
             request.query["after"] = page["next"]
 

@@ -176,8 +176,7 @@ class Topic:
         """Returns the value of a key with its id, time, and author, or `None`."""
         segment(key)
         # A key is the first of those that begin with it.
-        async with aclosing(self._listing.each(key, limit=1)) as entries:
-            entry = await anext(entries, None)
+        entry = await self._listing.first(key)
         return entry if entry and entry.key == key else None
 
     async def entries(self, *, prefix: str = "") -> list[Change]:
@@ -232,8 +231,11 @@ class Topic:
         raise LookupError(f"the history of the key {key!r} has no {wanted}")
 
     async def export_keys(self, *, prefix: str = "") -> str:
-        """Returns the keys as JSON Lines, like `gossiperd export`. Save them as UTF-8."""
-        return _export.export(await self.entries(prefix=prefix))
+        """Returns the keys as JSON Lines, like `gossiperd export`. Save them as UTF-8.
+
+        It raises `UnavailableError` if the export would be empty at a node that isn't current.
+        """
+        return _export.export(await self._listing.for_export(prefix_of(prefix)))
 
     async def import_keys(
         self, content: str | bytes, *, prefix: str = "", prune: bool = False, dry_run: bool = False
