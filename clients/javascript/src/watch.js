@@ -1,8 +1,9 @@
 // A stream of values that leaves a node which is silent, or less current than another.
 
-import { header, segment } from "./encoding.js";
+import { header } from "./encoding.js";
 import { RefusedError, UnavailableError } from "./errors.js";
-import { BYTES, EVENTS } from "./nodes.js";
+import { ExpiryCheck } from "./expiries.js";
+import { EVENTS } from "./nodes.js";
 import { Alarm, onAbort } from "./signals.js";
 import { UNKNOWN, WORST, isBetter, isGood, statusOf, statusOfEvent } from "./status.js";
 import { Connection, Outage } from "./stream.js";
@@ -19,9 +20,6 @@ export const SILENCE = 3000;
 const SURVEY = 1000;
 // The replica's timers are this exact.
 const TICK = 250;
-// Another node is asked about this many expired keys of a chunk, and gets this long for each.
-const DOUBTS_MAX = 3;
-const DOUBT_WAIT = 500;
 // No node can place this position, so a stream that resumes there has every tombstone.
 const NOWHERE = "none";
 // A node waits ten seconds for a crashed member. The living ones usually answer much sooner.
@@ -45,6 +43,7 @@ export class Watch {
   #wasRefused = false;
   #nodes;
   #replica;
+  #expiries;
   #stop = new AbortController();
   #alarm = new Alarm();
   /** @type {Connection | undefined} */
@@ -71,6 +70,7 @@ export class Watch {
   constructor(nodes, replica) {
     this.#nodes = nodes;
     this.#replica = replica;
+    this.#expiries = new ExpiryCheck(nodes);
     this.outage = new Outage(nodes, Infinity);
   }
 
@@ -122,7 +122,7 @@ export class Watch {
       const { url } = connection;
       try {
         const events = await nodes.attempt(url, this.silence, signal, () => connection.read());
-        const better = await this.#findRenewal(url, events);
+        const better = this.#isLive && (await this.#expiries.findRenewal(url, events, signal));
         if (better) {
           this.#move(connection, better);
           this.disconnect();
@@ -146,31 +146,6 @@ export class Watch {
         this.#fail(url, error);
       }
     }
-  }
-
-  /**
-   * Returns another node if it has a different value for a key that has just expired. A node needs
-   * several seconds to notice a partition. A short TTL ends before that.
-   * @param {string} present @param {Event[]} events
-   */
-  async #findRenewal(present, events) {
-    const other = this.#nodes.urls.find((url) => url !== present);
-    if (!other || !this.#isLive) return undefined;
-    const ended = events.filter(
-      ({ kind, data }) => kind === "removed" && data.reason === "expired",
-    );
-    const request = { expects: BYTES, timeout: DOUBT_WAIT, signal: this.#stop.signal };
-    for (const { data } of ended.slice(0, DOUBTS_MAX)) {
-      try {
-        const path = `/v1/topics/${segment(data.topic)}/keys/${segment(data.key)}`;
-        const { headers } = await this.#nodes.send(other, { ...request, path });
-        const id = headers.get("gossiper-id");
-        if (id && id !== data.id) return other;
-      } catch (error) {
-        if (!(error instanceof RefusedError)) break;
-      }
-    }
-    return undefined;
   }
 
   /** @param {Connection} connection @param {string} better */

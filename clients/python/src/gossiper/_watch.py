@@ -9,12 +9,11 @@ from dataclasses import replace
 
 import httpx
 
-from ._arguments import segment
 from ._cursors import Event
 from ._errors import GossiperError, RefusedError, UnavailableError, log
+from ._expiries import ExpiryCheck
 from ._failures import is_untrusted
 from ._nodes import (
-    BYTES,
     EVENTS,
     Nodes,
     NotCaughtUpError,
@@ -35,8 +34,6 @@ SURVEY = 1.0
 TICK = 0.25
 # A node waits up to ten seconds for a crashed member. Those that run usually answer much sooner.
 WAIT_UNTIL_CAUGHT_UP = Request("GET", "/v1/caught-up", {"timeout": "2s"}, wait=2)
-# Another node is asked about this many expired keys of a chunk, and gets this long for each.
-DOUBTS_MAX, DOUBT_WAIT = 3, 0.5
 WORST = Status(ISOLATED)
 # No node can place this position, so a stream that resumes there has every tombstone.
 NOWHERE = "none"
@@ -57,6 +54,7 @@ class Watch:
         self._is_resting = False
         self._was_refused = False
         self._nodes, self._replica = nodes, replica
+        self._expiries = ExpiryCheck(nodes)
         self._connection: Connection | None = None
         self._status = WORST
         self._reported: Status | None = None
@@ -140,7 +138,8 @@ class Watch:
                 await self._disconnect()
                 self._fail(connection.url, error)
                 return [Event("", "lost", None)]
-            if better := await self._find_renewal(connection.url, events):
+            better = self._is_live and await self._expiries.find_renewal(connection.url, events)
+            if better:
                 await self._disconnect()
                 return self._move(connection.url, better)
             self._observe(connection.url, events)
@@ -153,25 +152,6 @@ class Watch:
                 return [Event("", "connected", await self._connect(url))]
             except GossiperError as error:
                 self._fail(url, error)
-
-    async def _find_renewal(self, present: str, events: list[Event]) -> str | None:
-        """Returns another node if it has a different value for a key that has just expired.
-
-        A node needs several seconds to notice a partition. A short TTL ends before that.
-        """
-        other = next((url for url in self._nodes.urls if url != present), None)
-        if other is None or not self._is_live:
-            return None
-        ended = [it.data for it in events if it.kind == "removed"]
-        with suppress(GossiperError, ValueError):
-            for data in [it for it in ended if it.get("reason") == "expired"][:DOUBTS_MAX]:
-                path = f"/v1/topics/{segment(data['topic'])}/keys/{segment(data['key'])}"
-                request = Request("GET", path, expects=BYTES, timeout=DOUBT_WAIT)
-                with suppress(RefusedError):
-                    response = await self._nodes.send(other, request)
-                    if response.headers.get("gossiper-id") != data.get("id"):
-                        return other
-        return None
 
     def _absorb(self, now: float) -> bool:
         if not self._is_resting or now >= self.rests_until:
