@@ -3,25 +3,38 @@
 // It is JSON with a checksum. Writers replace it atomically, and keep what other processes have put
 // there if that is newer, and from the same cluster. Files of version 0.4.1 name no cluster, and its
 // clients ignore that field.
+//
+// A large file takes seconds to encode, merge, or decode, so the generators here work in small steps.
 
 import { compare, hasLapsed, hasValue, isRenewal, nameOf, partsOf } from "./records.js";
 import { TOMBSTONES_MAX } from "./replica.js";
+import { Slicer, parseInSteps } from "./slices.js";
 import { areForeign } from "./status.js";
 
 /** @import { KeyRecord } from "./records.js" */
 /** @import { Memory } from "./replica.js" */
+/** @import { Steps } from "./slices.js" */
 
 // A variable keeps bundlers from looking for these modules when they build for a browser.
-const MODULES = ["node:fs/promises", "node:path", "node:crypto", "node:url"];
-const FRAME = /^\{"sha256":"([0-9a-f]{64})","view":(.*)\}\s*$/s;
+const MODULES = [
+  "node:fs/promises",
+  "node:path",
+  "node:crypto",
+  "node:url",
+  "node:timers/promises",
+  "node:buffer",
+];
+// The file is its head, the view, and a closing brace.
+const HEAD = /^\{"sha256":"([0-9a-f]{64})","view":$/;
+const HEAD_BYTES = '{"sha256":"","view":'.length + 64;
+// One step hashes or encodes about this much, which takes around a millisecond.
+const STEP_BYTES = 128 << 10;
 const TEMPORARY = ".gossiper-tmp";
 // A temporary file of this age was left by a process that died.
 const ABANDONED = 3_600_000;
 
 /** Its methods only warn of a failure, because a view also works without it. */
 export class Cache {
-  /** The CPU time that the last `save` spent on decoding and encoding, in milliseconds. */
-  cost = 0;
   #file;
   #topic;
   #prefix;
@@ -29,6 +42,14 @@ export class Cache {
   #hasWarned = false;
   /** @type {any} */
   #node;
+  /** @type {Slicer | undefined} */
+  #slicer;
+  /**
+   * What this cache has read or written last. While the file has the same head, and so the same
+   * checksum, a save needn't decode the file.
+   * @type {{ head: string, memory: Memory } | undefined}
+   */
+  #known;
 
   /**
    * @param {string | URL} file @param {string} topic @param {string} prefix
@@ -47,19 +68,26 @@ export class Cache {
     this.#warn = warn;
   }
 
+  /** The CPU time that the last `save` spent on decoding and encoding, in milliseconds. */
+  get cost() {
+    return this.#slicer?.cost ?? 0;
+  }
+
   /** Call this first. @returns {Promise<Memory | undefined>} */
   async load() {
-    const [fs, path, crypto, url] = await Promise.all(
+    const [fs, path, crypto, url, timers, { Buffer }] = await Promise.all(
       MODULES.map((name) => import(/* webpackIgnore: true */ /* @vite-ignore */ name)),
     );
-    this.#node = { fs, path, crypto };
+    this.#node = { fs, path, crypto, timers, Buffer };
     const file = path.resolve(
       this.#file instanceof URL ? url.fileURLToPath(this.#file) : this.#file,
     );
     this.#file = await fs.realpath(file).catch(() => file);
     await this.#removeAbandoned().catch(() => {});
     try {
-      return await this.#read();
+      const memory = await this.#read(new Slicer(timers.setImmediate));
+      // The caller changes its records.
+      return { ...memory, records: new Map(memory.records) };
     } catch (/** @type {any} */ error) {
       if (error.code !== "ENOENT") {
         this.#warn(`ignoring the cache file ${this.#file}: ${error.message}`);
@@ -70,11 +98,13 @@ export class Cache {
 
   /** Returns whether it has succeeded. @param {Memory} ours */
   async save(ours) {
-    this.cost = 0;
-    const theirs = await this.#read().catch(() => undefined);
+    const slicer = (this.#slicer = new Slicer(this.#node.timers.setImmediate));
+    const theirs = await this.#reread(slicer).catch(() => undefined);
     try {
-      const content = this.#timed(() => this.#encode(theirs ? merged(ours, theirs) : ours));
-      await this.#replace(content);
+      const memory = theirs ? await slicer.run(merged(ours, theirs)) : ours;
+      const { head, body } = await slicer.run(this.#encode(memory));
+      await this.#replace([head, ...body, "}\n"]);
+      this.#known = { head, memory };
       this.#hasWarned = false;
       return true;
     } catch (/** @type {any} */ error) {
@@ -85,45 +115,64 @@ export class Cache {
     }
   }
 
-  /** @returns {Promise<Memory>} */
-  async #read() {
+  /** @param {Slicer} slicer */
+  async #reread(slicer) {
     await this.#mode();
-    const content = await this.#node.fs.readFile(this.#file, "utf8");
-    return this.#timed(() => this.#decode(content));
+    const handle = await this.#node.fs.open(this.#file);
+    const head = this.#node.Buffer.alloc(HEAD_BYTES);
+    await handle.read(head, 0, HEAD_BYTES, 0).finally(() => handle.close());
+    const known = this.#known;
+    return known && known.head === head.toString() ? known.memory : this.#read(slicer);
   }
 
-  /**
-   * Adds the CPU time of synchronous work to `cost`.
-   * @template T @param {() => T} work
-   */
-  #timed(work) {
-    const { process } = /** @type {any} */ (globalThis);
-    const before = process.cpuUsage();
-    const result = work();
-    const { user, system } = process.cpuUsage(before);
-    this.cost += (user + system) / 1000;
-    return result;
+  /** @param {Slicer} slicer */
+  async #read(slicer) {
+    await this.#mode();
+    const content = await this.#node.fs.readFile(this.#file);
+    const head = content.toString("latin1", 0, HEAD_BYTES);
+    const memory = await slicer.run(this.#decode(head, content.subarray(HEAD_BYTES)));
+    this.#known = { head, memory };
+    return memory;
   }
 
-  /** @param {Memory} memory */
-  #encode({ records, position, currentAt, members, cluster }) {
-    const body = JSON.stringify({
-      topic: this.#topic,
-      prefix: this.#prefix,
-      position,
-      current_at_ms: currentAt,
-      members,
-      cluster,
-      keys: [...records.values()].map(jsonOf),
-    });
-    return `{"sha256":"${this.#digest(body)}","view":${body}}\n`;
+  /** @param {Memory} memory @returns {Steps<{ head: string, body: Uint8Array[] }>} */
+  *#encode({ records, position, currentAt, members, cluster }) {
+    const hash = this.#node.crypto.createHash("sha256");
+    /** @type {Uint8Array[]} */
+    const body = [];
+    const append = (/** @type {string} */ text) => {
+      const bytes = this.#node.Buffer.from(text);
+      hash.update(bytes);
+      body.push(bytes);
+    };
+    const [topic, prefix] = [this.#topic, this.#prefix];
+    const view = { topic, prefix, position, current_at_ms: currentAt, members, cluster, keys: [] };
+    let [text, separator] = [JSON.stringify(view).slice(0, -"]}".length), ""];
+    for (const record of records.values()) {
+      text += separator + JSON.stringify(jsonOf(record));
+      separator = ",";
+      if (text.length < STEP_BYTES) continue;
+      append(text);
+      text = "";
+      yield;
+    }
+    append(`${text}]}`);
+    return { head: `{"sha256":"${hash.digest("hex")}","view":`, body };
   }
 
-  /** @param {string} content @returns {Memory} */
-  #decode(content) {
-    const [, digest, body] = FRAME.exec(content) ?? [];
-    if (!body || this.#digest(body) !== digest) throw new Error("it is damaged, or was edited");
-    const view = JSON.parse(body);
+  /** @param {string} head @param {any} rest A `Buffer`. @returns {Steps<Memory>} */
+  *#decode(head, rest) {
+    const end = Math.max(0, rest.lastIndexOf("}"));
+    const [body, hash] = [rest.subarray(0, end), this.#node.crypto.createHash("sha256")];
+    for (let start = 0; start < end; start += STEP_BYTES) {
+      hash.update(body.subarray(start, start + STEP_BYTES));
+      yield;
+    }
+    const isClosed = rest.toString("utf8", end).trimEnd() === "}";
+    if (!isClosed || HEAD.exec(head)?.[1] !== hash.digest("hex")) {
+      throw new Error("it is damaged, or was edited");
+    }
+    const view = yield* parseInSteps(body, "keys", STEP_BYTES);
     const { topic, prefix, position, current_at_ms: currentAt, members, cluster = [], keys } = view;
     if (topic !== this.#topic || prefix !== this.#prefix) {
       throw new Error("it has another topic or prefix; give each view its own file");
@@ -137,13 +186,9 @@ export class Cache {
         ends: ends_ms - Date.now() + performance.now(),
         isInferred,
       });
+      yield;
     }
     return { records, position, currentAt, members, cluster: [...cluster] };
-  }
-
-  /** @param {string} body */
-  #digest(body) {
-    return this.#node.crypto.createHash("sha256").update(body).digest("hex");
   }
 
   /** A path such as `/dev/null` must never be replaced. */
@@ -153,7 +198,7 @@ export class Cache {
     return stats.mode & 0o777;
   }
 
-  /** @param {string} content */
+  /** @param {(string | Uint8Array)[]} content */
   async #replace(content) {
     const { fs, path, crypto } = this.#node;
     await fs.mkdir(path.dirname(this.#file), { recursive: true });
@@ -191,9 +236,9 @@ export class Cache {
 
 /**
  * Of a key that only the file has, it keeps the value if the file was current more recently.
- * @param {Memory} ours @param {Memory} theirs @returns {Memory}
+ * @param {Memory} ours @param {Memory} theirs @returns {Steps<Memory>}
  */
-function merged(ours, theirs) {
+function* merged(ours, theirs) {
   if (areForeign(ours.cluster, theirs.cluster)) return ours;
   const [records, isBehind] = [new Map(ours.records), ours.currentAt < theirs.currentAt];
   for (const [name, other] of theirs.records) {
@@ -201,6 +246,7 @@ function merged(ours, theirs) {
     const hasRoom = hasValue(other) || records.size < TOMBSTONES_MAX;
     if (own) records.set(name, isBehind ? newer(other, own) : newer(own, other));
     else if (isBehind && hasRoom) records.set(name, other);
+    yield;
   }
   const { cluster } = ours.cluster.length > 0 ? ours : theirs;
   return { ...ours, records, cluster, currentAt: Math.max(ours.currentAt, theirs.currentAt) };
@@ -212,6 +258,7 @@ function merged(ours, theirs) {
  * @param {KeyRecord} other
  */
 function newer(recent, other) {
+  if (recent === other) return recent;
   if (hasValue(recent) && recent.data.lifetime_ms && hasLapsed(other)) return recent;
   const record = (compare(other, recent) ?? 0) > 0 ? other : recent;
   return isRenewal(recent, other) ? { ...record, ends: Math.max(recent.ends, other.ends) } : record;

@@ -223,7 +223,7 @@ def test_a_cache_is_never_ahead_of_its_own_writer(cluster):
     cache = Cache(path, "t", "")
     memory = cache.load()
     memory = memory._replace(current_at=memory.current_at + 0.0018)
-    assert cache.save(memory) and cache.save(memory._replace(records={}))
+    assert cache.save(memory) and Cache(path, "t", "").save(memory._replace(records={}))
     assert cache.load().records == {}
 
 
