@@ -286,7 +286,10 @@ export interface Topic {
    * export would be empty at a node that isn't current.
    */
   exportKeys(options?: PrefixOptions): Promise<string>;
-  /** Sets the keys of an export. An invalid one throws a `TypeError` before any write. */
+  /**
+   * Sets the keys of an export. An invalid one throws a `TypeError` before any write. It writes in
+   * batches, and isn't atomic: after an error, run it again.
+   */
   importKeys(content: Payload, options?: ImportOptions): Promise<ImportPlan>;
   /** Returns when the values are complete. Aborting the signal later closes the view. */
   view(options?: ViewOptions): Promise<View>;

@@ -11,6 +11,17 @@ export function encode(payload) {
   throw new TypeError("expected a string or a Uint8Array: use JSON.stringify() for other values");
 }
 
+/** @param {Uint8Array[]} parts */
+export function concat(parts) {
+  const whole = new Uint8Array(parts.reduce((size, part) => size + part.length, 0));
+  let offset = 0;
+  for (const part of parts) {
+    whole.set(part, offset);
+    offset += part.length;
+  }
+  return whole;
+}
+
 /** @param {Uint8Array} one @param {Uint8Array} other */
 export function isEqual(one, other) {
   return one.length === other.length && one.every((byte, index) => byte === other[index]);

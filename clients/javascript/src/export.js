@@ -119,7 +119,6 @@ function itemOf(data, prefix) {
   if (!isText || !key || encode(key).length > KEY_MAX) {
     throw new Error(`key must be a string of 1 to ${KEY_MAX} bytes, without NUL`);
   }
-  if (key === "." || key === "..") throw new Error(`a URL can't carry the key "${key}"`);
   if (!key.startsWith(prefix)) {
     throw new Error(`the key ${JSON.stringify(key)} doesn't begin with ${JSON.stringify(prefix)}`);
   }

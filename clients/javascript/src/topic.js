@@ -1,7 +1,9 @@
 // The messages and keys under one name. types.d.ts documents them.
 
+import { writeAll } from "./batches.js";
 import { Cache } from "./cache.js";
 import {
+  concat,
   decoder,
   duration,
   encode,
@@ -65,12 +67,7 @@ export class Topic {
     }
     // The node strips one CRLF, so a CR at the end of a payload survives.
     const end = encode("\r\n");
-    const body = new Uint8Array(lines.reduce((size, line) => size + line.length + end.length, 0));
-    let offset = 0;
-    for (const part of lines.flatMap((line) => [line, end])) {
-      body.set(part, offset);
-      offset += part.length;
-    }
+    const body = concat(lines.flatMap((line) => [line, end]));
     return this.#publish({ path: `${this.#path}/batch`, field: "ids" }, body, options);
   }
 
@@ -124,7 +121,9 @@ export class Topic {
       if (!(error instanceof RefusedError) || error.status !== NOT_IMPLEMENTED) throw error;
     }
     const entries = await this.#listing.all(prefixOf(prefix), signal);
-    for (const { key } of entries) await this.remove(key, { signal });
+    const removals = entries.map(({ key }) => ({ key }));
+    const rerun = "another run also removes the keys that were set meanwhile";
+    await writeAll(this.#nodes, this.#path, removals, rerun, signal);
     return entries.length;
   }
 
@@ -190,10 +189,10 @@ export class Topic {
     const plan = planOf(items, await this.#listing.all(prefixOf(prefix), signal), prune);
     if (dryRun) return plan;
     const unchanged = new Set(plan.unchanged);
-    for (const { key, payload, ttl } of items) {
-      if (!unchanged.has(key)) await this.set(key, payload, { ttl, signal });
-    }
-    for (const key of plan.removed) await this.remove(key, { signal });
+    const values = items.filter(({ key }) => !unchanged.has(key));
+    const writes = [...values, ...plan.removed.map((key) => ({ key }))];
+    const rerun = "it is safe to run the import again, which makes the rest";
+    await writeAll(this.#nodes, this.#path, writes, rerun, signal);
     return plan;
   }
 

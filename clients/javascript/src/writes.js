@@ -41,6 +41,6 @@ function conditionOf(ifMatch, ifAbsent) {
 }
 
 /** Pages without HTTPS lack `crypto.randomUUID`. */
-function randomKey() {
+export function randomKey() {
   return btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(18))));
 }

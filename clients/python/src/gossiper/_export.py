@@ -121,8 +121,6 @@ def _item_of(data: object, prefix: str) -> Item:
     key, lifetime_ms = data.get("key"), data.get("lifetime_ms")
     if not isinstance(key, str) or not 0 < len(key.encode()) <= KEY_MAX or "\0" in key:
         raise ValueError(f"key must be a string of 1 to {KEY_MAX} bytes, without NUL")
-    if key in (".", ".."):
-        raise ValueError(f"a URL can't carry the key {key!r}")
     if not key.startswith(prefix):
         raise ValueError(f"the key {key!r} doesn't begin with {prefix!r}")
     if isinstance(lifetime_ms, float) and lifetime_ms.is_integer():

@@ -16,6 +16,7 @@ from ._arguments import (
     prefix_of,
     segment,
 )
+from ._batches import Write, write_all
 from ._cache import Cache
 from ._errors import RefusedError
 from ._follower import Follower
@@ -151,8 +152,8 @@ class Topic:
             if error.status != NOT_IMPLEMENTED:
                 raise
         entries = await self.entries(prefix=prefix)
-        for entry in entries:
-            await self.remove(entry.key)
+        rerun = "another run also removes the keys that were set meanwhile"
+        await write_all(self._nodes, self._path, [Write(it.key) for it in entries], rerun)
         return len(entries)
 
     async def get(self, key: str) -> str | None:
@@ -243,20 +244,18 @@ class Topic:
         """Sets the keys of an export. An invalid one raises `ValueError` before any write.
 
         With `prune`, it also removes the other keys that begin with `prefix`. With `dry_run`, it
-        only returns what it would do. It isn't atomic: after an error, run it again.
+        only returns what it would do. It writes in batches, and isn't atomic: after an error, run
+        it again.
         """
         items = _export.parse(content, prefix_of(prefix))
         plan = _export.plan(items, await self.entries(prefix=prefix), prune)
         if dry_run:
             return plan
         unchanged = frozenset(plan.unchanged)
-        for key, payload, lifetime_ms in items:
-            if key not in unchanged:
-                request = self._write("PUT", f"keys/{segment(key)}", payload, None, None, 0)
-                request.query = {"lifetime": f"{lifetime_ms}ms"} if lifetime_ms else {}
-                await send_once(self._nodes, request, None)
-        for key in plan.removed:
-            await self.remove(key)
+        writes = [Write(*it) for it in items if it.key not in unchanged]
+        writes += map(Write, plan.removed)
+        rerun = "it is safe to run the import again, which makes the rest"
+        await write_all(self._nodes, self._path, writes, rerun)
         return plan
 
     def view(

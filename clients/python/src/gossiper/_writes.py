@@ -18,13 +18,17 @@ def add_condition(request: Request, headers: dict[bytes, bytes]) -> None:
 
 
 async def send_once(
-    nodes: Nodes, request: Request, key: str | None, retry: bool = True
+    nodes: Nodes,
+    request: Request,
+    key: str | None,
+    retry: bool = True,
+    retry_for: float | None = None,
 ) -> httpx.Response:
     """Sends a write with an idempotency key, so that all attempts count as one."""
     key = uuid.uuid4().hex if key is None else key
     request.headers[b"Idempotency-Key"] = header("an idempotency key", key)
     try:
-        return await nodes.request(request, retry=retry)
+        return await nodes.request(request, retry=retry, retry_for=retry_for)
     except UnavailableError as error:
         error.idempotency_key = key
         raise

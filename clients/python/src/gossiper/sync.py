@@ -1,5 +1,6 @@
 """The client without `async`. Threads, greenlets, and forked processes can share it."""
 
+import asyncio
 import os
 import ssl
 import sys
@@ -130,6 +131,31 @@ def _blocking(
     return call
 
 
+def _blocking_job(
+    method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[Any, P], T]:
+    """After Ctrl-C, the job must log how far it has come before the program ends."""
+
+    def call(self: "Topic", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        is_running = asyncio.Lock()
+
+        async def run() -> T:
+            async with is_running:
+                return await method(self._inner, *args, **kwargs)
+
+        async def wait_until_cancelled() -> None:
+            await is_running.acquire()
+
+        try:
+            return self._loop.run(run)
+        except KeyboardInterrupt:
+            self._loop.clean_up(wait_until_cancelled)
+            raise
+
+    update_wrapper(call, method)
+    return call
+
+
 def _subscribing(
     method: Callable[Concatenate[Any, P], _subscription.Subscription[T]],
 ) -> Callable[Concatenate[Any, P], Subscription[T]]:
@@ -204,7 +230,7 @@ class Topic:
     revisions = _blocking(_topic.Topic.revisions)
     restore = _blocking(_topic.Topic.restore)
     export_keys = _blocking(_topic.Topic.export_keys)
-    import_keys = _blocking(_topic.Topic.import_keys)
+    import_keys = _blocking_job(_topic.Topic.import_keys)
     entry = _blocking(_topic.Topic.entry)
     entries = _blocking(_topic.Topic.entries)
     messages = _subscribing(_topic.Topic.messages)

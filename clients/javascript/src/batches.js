@@ -1,0 +1,211 @@
+// Writes any number of changes to a topic's keys, in as few requests as possible.
+
+import { concat, duration, encode, segment } from "./encoding.js";
+import { GossiperError, RefusedError, UnavailableError } from "./errors.js";
+import { randomKey, sendOnce, withCondition } from "./writes.js";
+
+/** @import { Nodes, Request } from "./nodes.js" */
+
+/**
+ * @typedef {object} Write
+ * @property {string} key
+ * @property {Uint8Array<ArrayBuffer>} [payload] Without a payload, the write removes the key.
+ * @property {number} [ttl]
+ * @property {string} [ifMatch]
+ * @property {boolean} [ifAbsent]
+ */
+
+// A node's limits for one batch.
+const LINES_MAX = 10_000;
+const BYTES_MAX = 16 << 20;
+// After a batch was too large, the next ones are this many times smaller. Two such steps lead from
+// the largest batch to nginx's default limit.
+const SHRINK = 4;
+const METHOD_NOT_ALLOWED = 405;
+const TOO_LARGE = 413;
+// A URL can't name these keys, so they always go in a batch.
+const DOTS = [".", ".."];
+// `String.fromCharCode` takes its bytes as arguments, and engines limit their number.
+const ARGUMENTS_MAX = 8192;
+const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+/**
+ * Stores the values in their order, and then the removals. No key may come twice.
+ *
+ * It stops at the first write that fails, as for a condition. The error then says how far the job
+ * has come, followed by `rerun`, which tells the user what another run of the job would do.
+ * @param {Nodes} nodes @param {string} path @param {Write[]} writes
+ * @param {string} rerun @param {AbortSignal} [signal]
+ */
+export async function writeAll(nodes, path, writes, rerun, signal) {
+  const ordered = [...writes.filter((it) => it.payload), ...writes.filter((it) => !it.payload)];
+  const job = new Job(nodes, path, ordered, signal);
+  try {
+    await job.run();
+  } catch (error) {
+    const note = `${job.progress}; ${rerun}`;
+    if (error instanceof GossiperError && error !== signal?.reason) throw explained(error, note);
+    // The caller expects the signal's own reason.
+    nodes.warn(note);
+    throw error;
+  }
+}
+
+/** Sends one request at a time, so that no removal overtakes a value. */
+class Job {
+  #nodes;
+  #path;
+  #writes;
+  #signal;
+  #done = 0;
+  #bytesMax = BYTES_MAX;
+  #hasWarned = false;
+  /** A node remembers it for each key, so it recognizes a write in a smaller batch, too. */
+  #idempotencyKey = randomKey();
+
+  /** @param {Nodes} nodes @param {string} path @param {Write[]} writes @param {AbortSignal} [signal] */
+  constructor(nodes, path, writes, signal) {
+    this.#nodes = nodes;
+    this.#path = path;
+    this.#writes = writes;
+    this.#signal = signal;
+  }
+
+  get progress() {
+    return `stopped after at least ${this.#done} of ${this.#writes.length} changes`;
+  }
+
+  async run() {
+    while (this.#done < this.#writes.length) {
+      const lines = this.#nextLines();
+      if (lines.length < this.#writes.length) {
+        this.#warn(`a request has at most ${LINES_MAX} changes and ${BYTES_MAX >> 20} MiB`);
+      }
+      if (lines.length === 1) await this.#sendOne();
+      else await this.#sendBatch(lines);
+    }
+  }
+
+  /** Returns at least one line, however small the limit is. */
+  #nextLines() {
+    const end = Math.min(this.#done + LINES_MAX, this.#writes.length);
+    const lines = [];
+    for (let [index, size] = [this.#done, 0]; index < end; index++) {
+      const line = lineOf(this.#writes[index]);
+      size += line.length;
+      if (lines.length > 0 && size > this.#bytesMax) break;
+      lines.push(line);
+    }
+    return lines;
+  }
+
+  /**
+   * If the batch doesn't get through, but a smaller one may, it only lowers the limit.
+   * @param {Uint8Array[]} lines
+   */
+  async #sendBatch(lines) {
+    const body = concat(lines);
+    try {
+      await this.#send({ method: "POST", path: `${this.#path}/keys`, body, field: "ids" });
+      this.#done += lines.length;
+    } catch (error) {
+      if (error instanceof RefusedError && error.status === METHOD_NOT_ALLOWED) {
+        // Releases up to 0.6.0 have the path, but not the method.
+        this.#bytesMax = 0;
+        this.#warn("the node is too old to take several changes at once");
+      } else if (error instanceof RefusedError && error.status === TOO_LARGE) {
+        this.#bytesMax = body.length / SHRINK;
+        this.#warn(`a request of ${body.length} bytes is too large (${error.message})`);
+      } else if (error instanceof UnavailableError) {
+        // A slow link, or a proxy that hangs up on large bodies, looks like an outage. So does any
+        // refusal of a proxy in a browser. If a single change gets through right away, it was none.
+        await this.#sendOne(0);
+        this.#bytesMax = body.length / SHRINK;
+        this.#warn(`a request of ${body.length} bytes has failed (${error.message})`);
+      } else {
+        throw error;
+      }
+    }
+  }
+
+  /**
+   * Every release has these routes, and their body is no larger than the value.
+   * @param {number} [retryFor]
+   */
+  async #sendOne(retryFor) {
+    const write = this.#writes[this.#done];
+    const { key, payload: body, ttl, ifMatch, ifAbsent } = write;
+    if (DOTS.includes(key)) {
+      await this.#sendDots(write, retryFor);
+    } else {
+      const [method, path] = [body ? "PUT" : "DELETE", `${this.#path}/keys/${segment(key)}`];
+      const query = ttl ? { lifetime: duration("ttl", ttl) } : {};
+      const request = { method, path, query, body, field: "id", retryFor };
+      await this.#send(withCondition(request, ifMatch, ifAbsent));
+    }
+    this.#done++;
+  }
+
+  /** @param {Write} write @param {number} [retryFor] */
+  async #sendDots(write, retryFor) {
+    const [path, body] = [`${this.#path}/keys`, lineOf(write)];
+    try {
+      await this.#send({ method: "POST", path, body, field: "ids", retryFor });
+    } catch (error) {
+      if (!(error instanceof RefusedError) || error.status !== METHOD_NOT_ALLOWED) throw error;
+      const reason = `the node is too old to take the key "${write.key}": upgrade the node`;
+      throw new RefusedError(reason, error.status);
+    }
+  }
+
+  /** @param {Request} request */
+  #send(request) {
+    return sendOnce(this.#nodes, { ...request, signal: this.#signal }, this.#idempotencyKey);
+  }
+
+  /** @param {string} reason */
+  #warn(reason) {
+    if (this.#hasWarned) return;
+    this.#hasWarned = true;
+    this.#nodes.warn(
+      `${reason}, so the keys are written in several requests. ` +
+        "If this job is interrupted, agents can apply a part of the changes",
+    );
+  }
+}
+
+/** @param {Write} write */
+function lineOf({ key, payload, ttl, ifMatch, ifAbsent }) {
+  const change = payload ? fieldsOf(payload) : { removed: true };
+  const line = { key, ...change, lifetime_ms: ttl, if_match: ifMatch, if_absent: ifAbsent };
+  return encode(`${JSON.stringify(line)}\n`);
+}
+
+/** @param {Uint8Array} payload */
+function fieldsOf(payload) {
+  // JSON takes six bytes for most control characters.
+  const isCostly = (/** @type {number} */ byte) => byte < 32 && ![8, 9, 10, 12, 13].includes(byte);
+  try {
+    if (!payload.some(isCostly)) return { payload: strictDecoder.decode(payload) };
+  } catch {
+    // The payload isn't UTF-8.
+  }
+  let binary = "";
+  for (let start = 0; start < payload.length; start += ARGUMENTS_MAX) {
+    binary += String.fromCharCode(...payload.subarray(start, start + ARGUMENTS_MAX));
+  }
+  return { payload_base64: btoa(binary) };
+}
+
+/**
+ * Returns a copy with the same class and fields. Other requests may share the original.
+ * @param {GossiperError} error @param {string} note
+ */
+function explained(error, note) {
+  const copy = Reflect.construct(
+    Error,
+    [`${note}: ${error.message}`, { cause: error }],
+    error.constructor,
+  );
+  return Object.assign(copy, error);
+}
