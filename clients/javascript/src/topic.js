@@ -26,6 +26,8 @@ import { sendOnce, withCondition } from "./writes.js";
 /** @import { OptionChecker } from "./options.js" */
 
 const LINE_FEED = 10;
+// How long a node may take to remove a prefix. A million keys take about a minute.
+const REMOVAL_TIME_MAX = 3_600_000;
 
 export class Topic {
   #gossiper;
@@ -112,7 +114,7 @@ export class Topic {
     try {
       const { body } = await this.#nodes.request({
         ...request,
-        workMax: 3_600_000,
+        workMax: REMOVAL_TIME_MAX,
         needs: "prefix",
         field: "removed",
       });

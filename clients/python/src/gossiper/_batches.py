@@ -138,6 +138,7 @@ class _Job:
             raise RefusedError(reason, error.status) from None
 
     async def _send(self, request: Request, field: str, retry_for: float | None = None) -> None:
+        request.answer_has = field
         response = await send_once(self._nodes, request, self._idempotency_key, retry_for=retry_for)
         json_of(response, field)
 

@@ -61,7 +61,7 @@ class Listing:
 
     async def _pages(self, prefix: str, limit: int) -> AsyncGenerator[Page, None]:
         """A node of version 0.4 can't select by prefix, so its list begins a little earlier."""
-        request = Request("GET", f"{self._path}/keys", {"limit": limit})
+        request = Request("GET", f"{self._path}/keys", {"limit": limit}, answer_has="keys")
         request.check = partial(_check_page, prefix)
         if prefix:
             request.optional["prefix"], request.query["after"] = prefix, _before(prefix)

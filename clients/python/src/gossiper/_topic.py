@@ -42,6 +42,9 @@ from ._writes import add_condition, send_once
 if TYPE_CHECKING:
     from ._client import Gossiper
 
+# The seconds that a node may take to remove a prefix. A million keys take about a minute.
+REMOVAL_TIME_MAX = 3600
+
 
 class Topic:
     """Messages and keys under one name.
@@ -145,7 +148,7 @@ class Topic:
         if not prefix_of(prefix):
             raise ValueError("the prefix is empty, which would remove all keys")
         request = Request("DELETE", f"{self._path}/keys", {"prefix": prefix}, needs="prefix")
-        request.work_max = 3600
+        request.work_max, request.answer_has = REMOVAL_TIME_MAX, "removed"
         try:
             return int(json_of(await self._nodes.request(request), "removed")["removed"])
         except RefusedError as error:
@@ -313,7 +316,7 @@ class Topic:
 
     async def _revisions(self, key: str, limit: int) -> AsyncGenerator[Revision, None]:
         path = f"{self._path}/history/{segment(key)}"
-        request = Request("GET", path, {"limit": limit}, needs="history")
+        request = Request("GET", path, {"limit": limit}, needs="history", answer_has="changes")
         while True:
             page = json_of(await self._nodes.request(request), "changes")
             for data in page["changes"]:
@@ -332,6 +335,7 @@ class Topic:
         wait: float,
     ) -> Request:
         request = Request(method, f"{self._path}/{path}", body=body)
+        request.answer_has = "ids" if path == "batch" else "id"
         wanted = {name: it for name, it in [("reach", reach), ("zones", zones)] if it is not None}
         if wanted:
             request.query = {**wanted, "timeout": duration("reach_timeout", wait)}
