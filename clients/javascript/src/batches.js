@@ -2,7 +2,7 @@
 
 import { concat, duration, encode, segment } from "./encoding.js";
 import { GossiperError, RefusedError, UnavailableError } from "./errors.js";
-import { randomKey, sendOnce, withCondition } from "./writes.js";
+import { randomKey, sendOnce } from "./writes.js";
 
 /** @import { Nodes, Request } from "./nodes.js" */
 
@@ -11,8 +11,6 @@ import { randomKey, sendOnce, withCondition } from "./writes.js";
  * @property {string} key
  * @property {Uint8Array<ArrayBuffer>} [payload] Without a payload, the write removes the key.
  * @property {number} [ttl]
- * @property {string} [ifMatch]
- * @property {boolean} [ifAbsent]
  */
 
 // A node's limits for one batch.
@@ -32,8 +30,8 @@ const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
 /**
  * Stores the values in their order, and then the removals. No key may come twice.
  *
- * It stops at the first write that fails, as for a condition. The error then says how far the job
- * has come, followed by `rerun`, which tells the user what another run of the job would do.
+ * It stops at the first write that fails. The error then says how far the job has come, followed
+ * by `rerun`, which tells the user what another run of the job would do.
  * @param {Nodes} nodes @param {string} path @param {Write[]} writes
  * @param {string} rerun @param {AbortSignal} [signal]
  */
@@ -134,14 +132,14 @@ class Job {
    */
   async #sendOne(retryFor) {
     const write = this.#writes[this.#done];
-    const { key, payload: body, ttl, ifMatch, ifAbsent } = write;
+    const { key, payload: body, ttl } = write;
     if (DOTS.includes(key)) {
       await this.#sendDots(write, retryFor);
     } else {
       const [method, path] = [body ? "PUT" : "DELETE", `${this.#path}/keys/${segment(key)}`];
       const query = ttl ? { lifetime: duration("ttl", ttl) } : {};
       const request = { method, path, query, body, field: "id", retryFor };
-      await this.#send(withCondition(request, ifMatch, ifAbsent));
+      await this.#send(request);
     }
     this.#done++;
   }
@@ -175,9 +173,9 @@ class Job {
 }
 
 /** @param {Write} write */
-function lineOf({ key, payload, ttl, ifMatch, ifAbsent }) {
+function lineOf({ key, payload, ttl }) {
   const change = payload ? fieldsOf(payload) : { removed: true };
-  const line = { key, ...change, lifetime_ms: ttl, if_match: ifMatch, if_absent: ifAbsent };
+  const line = { key, ...change, lifetime_ms: ttl };
   return encode(`${JSON.stringify(line)}\n`);
 }
 

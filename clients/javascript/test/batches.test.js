@@ -3,9 +3,7 @@
 import assert from "node:assert/strict";
 import { request } from "node:http";
 import { buffer } from "node:stream/consumers";
-import { ConflictError, RefusedError, UnavailableError } from "gossiper";
-import { writeAll } from "../src/batches.js";
-import { Nodes } from "../src/nodes.js";
+import { RefusedError, UnavailableError } from "gossiper";
 import { OLDEST, test, waitUntil } from "./cluster.js";
 
 const ODD_KEYS = ["a\nb", "a\tb", "a\r", "a/../b", "%2E", "ü ?#"];
@@ -168,25 +166,6 @@ test("an error or an abort says how far the import has come", async (cluster) =>
     assert.deepEqual(await valuesOf(direct), fromKeys([..."abc", "stale"]));
     await direct.importKeys(fileOf(values), { prune: true });
     assert.deepEqual(await valuesOf(direct), values);
-  }
-});
-
-test("a false condition stops the job", async (cluster) => {
-  const node = await cluster.newestNode();
-  for (const name of ["nothing", "an old node"]) {
-    const { url } = await proxy(cluster, node, OBSTACLES[name]);
-    const nodes = new Nodes([url], { timeout: 60_000 }, () => {});
-    const path = `/v1/topics/${encodeURIComponent(name)}`;
-    const write = (...writes) => writeAll(nodes, path, [{ key: "stale" }, ...writes], "");
-    const [topic, payload] = [cluster.client(node).topic(name), Buffer.from("new")];
-    const [old, current] = [await topic.set("k", "1"), await topic.set("k", "")];
-    await topic.set("stale", "");
-    for (const condition of [{ ifMatch: old.id }, { ifAbsent: true }]) {
-      await assert.rejects(write({ key: "k", payload, ...condition }), ConflictError);
-    }
-    assert.deepEqual(await valuesOf(topic), fromKeys(["k", "stale"]));
-    await write({ key: "k", payload, ifMatch: current.id }, { key: "n", payload, ifAbsent: true });
-    assert.deepEqual(await valuesOf(topic), fromKeys("kn", "new"));
   }
 });
 

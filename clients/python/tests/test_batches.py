@@ -1,6 +1,5 @@
 """Imports of many keys: their requests, their order, and what stops them."""
 
-import asyncio
 import itertools
 import json
 import random
@@ -12,8 +11,7 @@ from functools import partial
 import pytest
 from cluster import NEWEST, OLDEST, http, wait_until
 
-from gossiper import ConflictError, Gossiper, RefusedError, UnavailableError, _batches
-from gossiper._batches import Write, write_all
+from gossiper import RefusedError, UnavailableError, _batches
 from gossiper._models import payload_fields
 
 ODD_KEYS = ["a\nb", "a\tb", "a\r", "a/../b", "%2E", "ü ?#"]
@@ -173,26 +171,6 @@ def test_after_ctrl_c_an_import_says_how_far_it_has_come(cluster):
     errors = program.communicate()[1]
     assert "stopped after at least 2 of 5 changes; it is safe to run" in errors
     assert "KeyboardInterrupt" in errors
-
-
-@pytest.mark.parametrize("obstacle", ["none", "an old node"])
-def test_a_false_condition_stops_the_job(cluster, obstacle):
-    node = cluster.node(program=NEWEST)
-    url, _ = proxy(cluster, node, OBSTACLES[obstacle])
-    topic = cluster.client(node).topic("t")
-    old, new = (topic.set("k", value).id for value in "12")
-    topic.set("stale", "")
-
-    async def write(*writes):
-        async with Gossiper(url, timeout=60) as gossiper:
-            await write_all(gossiper._nodes, "/v1/topics/t", [Write("stale"), *writes], "")
-
-    for unmet in [Write("k", b"3", if_match=old), Write("k", b"3", if_absent=True)]:
-        with pytest.raises(ConflictError, match="0 of 2 changes"):
-            asyncio.run(write(unmet))
-    assert values_of(topic) == {"k": b"2", "stale": b""}
-    asyncio.run(write(Write("k", b"3", if_match=new), Write("new", b"", if_absent=True)))
-    assert values_of(topic) == {"k": b"3", "new": b""}
 
 
 def test_an_import_loses_nothing_if_one_of_three_nodes_is_killed(cluster, monkeypatch):

@@ -9,11 +9,11 @@ import uuid
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from ._arguments import condition, segment
+from ._arguments import segment
 from ._errors import GossiperError, RefusedError, UnavailableError, log
 from ._models import json_of, payload_fields
 from ._nodes import Nodes, Request
-from ._writes import add_condition, send_once
+from ._writes import send_once
 
 # A node's limits for one batch.
 LINES_MAX, BYTES_MAX = 10_000, 16 << 20
@@ -33,15 +33,13 @@ class Write(NamedTuple):
     payload: bytes | None = None
     """Without a payload, the write removes the key."""
     lifetime_ms: int | None = None
-    if_match: str | None = None
-    if_absent: bool = False
 
 
 async def write_all(nodes: Nodes, path: str, writes: Iterable[Write], rerun: str) -> None:
     """Stores the values in their order, and then the removals. No key may come twice.
 
-    It stops at the first write that fails, as for a condition. The error then says how far the job
-    has come, followed by `rerun`, which tells the user what another run of the job would do.
+    It stops at the first write that fails. The error then says how far the job has come, followed
+    by `rerun`, which tells the user what another run of the job would do.
     """
     job = _Job(nodes, path, sorted(writes, key=lambda it: it.payload is None))
     try:
@@ -123,7 +121,6 @@ class _Job:
             query = {"lifetime": f"{write.lifetime_ms}ms"} if write.lifetime_ms else {}
             path = f"{self._path}/keys/{segment(write.key)}"
             request = Request(method, path, query, write.payload)
-            add_condition(request, condition(write.if_match, write.if_absent))
             await self._send(request, "id", retry_for)
         self._done += 1
 
@@ -162,10 +159,6 @@ def _line_of(write: Write) -> bytes:
         line |= payload_fields(write.payload)
     if write.lifetime_ms:
         line["lifetime_ms"] = write.lifetime_ms
-    if write.if_match is not None:
-        line["if_match"] = write.if_match
-    if write.if_absent:
-        line["if_absent"] = True
     return f"{ENCODER.encode(line)}\n".encode()
 
 
