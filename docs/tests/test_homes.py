@@ -11,8 +11,7 @@ README_OF_TESTS_OR_ASSETS = r"crates/[^/]+/(tests|fixture|assets)/(.*/)?README\.
 
 
 def own_page(crate):
-    """Cargo would publish a README in the folder of `gossiper` instead of the repository's."""
-    return ROOT / "crates/gossiper/MAP.md" if crate.name == "gossiper" else crate / "README.md"
+    return crate / "README.md"
 
 
 def test_a_crate_has_one_page_besides_those_of_its_tests_and_assets():
