@@ -72,6 +72,8 @@ jobs:
             suffix: .exe
     env:
       TARGET: ${{ matrix.target }}
+      # The wheel for macOS has this version in its name, as it does when packaging/build makes it.
+      MACOSX_DEPLOYMENT_TARGET: "13.0"
     steps:
       - name: Keep symbolic links, through which the tests share files
         run: git config --global core.symlinks true
