@@ -35,6 +35,8 @@ metadata:
   name: gossiperd
 spec:
   maxUnavailable: 1
+  # Otherwise, no machine could be drained while all pods are unready, as after a bad secret.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {app: gossiperd}
 ---
@@ -71,10 +73,10 @@ spec:
           image: registry.example/gossiperd:0.10.0
           args: [serve, --token-file, /etc/gossiper/tokens]
           env:
-            # Empty pods found a cluster only when all of these have answered. The Service's own name wouldn't do, because
+            # Empty pods bootstrap a cluster only when all of these have answered. The Service's own name wouldn't do, because
             # it leaves out a pending pod, whose volume may have the data. With fewer replicas, name only those.
             # Replace a lost seed with a running member. Remove a seed only if another running member with the data
-            # remains in the list, or to found a new cluster.
+            # remains in the list, or to bootstrap a new cluster.
             - name: GOSSIPERD_JOIN
               value: "gossiperd-0.gossiperd-nodes:7000,gossiperd-1.gossiperd-nodes:7000,gossiperd-2.gossiperd-nodes:7000"
             - {name: GOSSIPERD_HTTP, value: "0.0.0.0:8080"}
@@ -121,4 +123,5 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources:
+          # Kubernetes refuses a change of this size. To enlarge the volumes, patch each pod's claim instead.
           requests: {storage: 10Gi}
