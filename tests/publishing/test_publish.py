@@ -79,12 +79,12 @@ class Publishing(unittest.TestCase):
         self.assertIn("app 1.0.0 was already published", result.stdout)
 
     def test_nothing_is_published_while_any_page_would_be_wrong(self):
-        self.write("crates/app/README.md", "The crate isn't on crates.io yet.")
+        self.write("crates/app/src/lib.rs", "//! The crate isn't on crates.io yet.")
         manifest = self.folder / "crates/lib/Cargo.toml"
         manifest.write_text(manifest.read_text().replace("repository", "homepage"))
         result = self.publish()
         self.assertEqual(result.returncode, 1)
-        self.assertIn("app/README.md says", result.stderr)
+        self.assertIn("app/src/lib.rs says", result.stderr)
         self.assertIn("lib/Cargo.toml has no `repository`", result.stderr)
         self.assertEqual(self.registry.uploads, [])
 
