@@ -33,6 +33,7 @@ def stranger(cluster, state, requests, is_back=None):
         is_missing = it.command == "GET" and "/keys/" in it.path
         it.send_response(404 if is_missing else 200)
         it.send_header("content-type", "application/json")
+        it.send_header("gossiper-features", "conditions")
         for name, value in [("status", state), ("members", "3"), ("members-up", "3")]:
             it.send_header(f"gossiper-{name}", value)
         it.end_headers()
