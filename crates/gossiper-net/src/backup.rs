@@ -7,13 +7,15 @@
 //! - On the same volume, the link to the active segment is replaced by a copy, and the staging folder becomes the target.
 //! - On another volume, all segments are copied into a [hidden folder](Partial) there, which becomes the target.
 //!
-//! Either way, the last step is a rename, so the target appears only when it is complete and synced.
+//! Either way, the last step is a rename, so the target appears only when it is complete and synced. Before that rename, the
+//! backup checks that the volume lists each copy with its full length.
 
 mod partial;
 mod staging;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -37,6 +39,9 @@ const ATTEMPTS: usize = 100;
 ///   be copied, so a node whose volume is full refuses writes.
 /// - **On the same volume,** the copy consists of hard links, so it takes little time and disk space at first. But the links
 ///   keep the node from freeing the space of messages that it removes later, so move the copy to another volume soon.
+///
+/// The target's volume must report a failed write from `fsync` or `close`. A mount that uploads its files later, such as
+/// `rclone mount --vfs-cache-mode writes`, can lose a backup after this call has succeeded.
 ///
 /// If the process is killed, it leaves a hidden folder beside the target. The next backup into the same parent folder removes it.
 ///
@@ -83,13 +88,13 @@ pub fn link_or_copy(folder: &Path, target: &Path) -> io::Result<BackupMethod> {
     let links = Links::create(&log, staging.links()).map_err(explain_source)?;
     let finish = || match method {
         BackupMethod::Linked => {
-            links.detach_active()?;
-            publish(staging.path(), target)
+            let copies = links.detach_active()?;
+            publish(staging.path(), &copies, target)
         }
         BackupMethod::Copied => {
             partial.create(&log)?;
-            links.copy_to(&partial.path().join(LOG))?;
-            publish(partial.path(), target)
+            let copies = links.copy_to(&partial.path().join(LOG))?;
+            publish(partial.path(), &copies, target)
         }
     };
     finish().map_err(explain_target)?;
@@ -131,16 +136,45 @@ fn is_inside(path: &Path, folder: &Path) -> io::Result<bool> {
     Ok(above.is_some_and(|above| above.starts_with(folder)))
 }
 
-/// Gives a folder that has all segments the name of the target.
-fn publish(complete: &Path, target: &Path) -> io::Result<()> {
+/// The names of files, and their lengths.
+type Lengths = BTreeMap<OsString, u64>;
+
+/// Gives a folder that has all segments the name of the target. `copies` are the segments that the backup has written.
+fn publish(complete: &Path, copies: &Lengths, target: &Path) -> io::Result<()> {
     // An earlier release must not start on the backup, either.
     put_notice(complete)?;
+    verify(&complete.join(LOG), copies)?;
     fs::rename(complete, target).map_err(|error| match error.kind() {
         // Another node's backup has got the name during the copy. POSIX allows either error.
         io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::AlreadyExists => target_exists(),
         _ => error,
     })?;
     folder::sync(&target.join(".."))
+}
+
+/// Fails if a volume has dropped or shortened a copy without an error. Other files don't matter, because some volumes add
+/// their own, such as `.nfs0001`.
+fn verify(folder: &Path, copies: &Lengths) -> io::Result<()> {
+    let mut found = Lengths::new();
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        if copies.contains_key(&entry.file_name()) {
+            found.insert(entry.file_name(), entry.metadata()?.len());
+        }
+    }
+    for (name, written) in copies {
+        let flaw = match found.get(name) {
+            Some(len) if len == written => continue,
+            Some(len) => format!("has stored {len} of the {written} bytes of"),
+            None => "has lost".into(),
+        };
+        return Err(io::Error::other(format!(
+            "the target's volume {flaw} the file {}, so no backup was made: check that volume's free space, or \
+             choose another volume",
+            name.display()
+        )));
+    }
+    Ok(())
 }
 
 fn target_exists() -> io::Error {
@@ -216,31 +250,36 @@ impl Links {
     }
 
     /// Replaces the link to the active segment with a copy, so that the node's later writes stay out of the backup.
-    fn detach_active(self) -> io::Result<()> {
-        if let Some((name, end)) = &self.active {
-            let (link, copy) = (self.folder.join(name), self.folder.join("newest"));
-            copy_start(&link, &copy, (*end).into())?;
+    fn detach_active(self) -> io::Result<Lengths> {
+        let mut written = Lengths::new();
+        if let Some((name, end)) = self.active {
+            let (link, copy) = (self.folder.join(&name), self.folder.join("newest"));
+            written.insert(name, copy_start(&link, &copy, end.into())?);
             fs::rename(copy, link)?;
         }
-        folder::sync(&self.folder)
+        folder::sync(&self.folder)?;
+        Ok(written)
     }
 
     /// Copies the segments into a folder on another volume. Each link is removed as soon as its segment is copied. That
     /// gives the node the space of the oldest segments back early, and those are the segments that it removes first.
-    fn copy_to(self, copies: &Path) -> io::Result<()> {
+    fn copy_to(self, copies: &Path) -> io::Result<Lengths> {
+        let mut written = Lengths::new();
         let sealed = self.sealed.into_iter().map(|name| (name, u64::MAX));
         for (name, len) in sealed.chain(self.active.map(|(name, end)| (name, end.into()))) {
-            let link = self.folder.join(&name);
-            copy_start(&link, &copies.join(name), len)?;
+            let (link, copy) = (self.folder.join(&name), copies.join(&name));
+            written.insert(name, copy_start(&link, &copy, len)?);
             fs::remove_file(link)?;
         }
-        folder::sync(copies)
+        folder::sync(copies)?;
+        Ok(written)
     }
 }
 
-/// Copies at most `len` bytes of a file into a new file, and syncs them.
-fn copy_start(from: &Path, to: &Path, len: u64) -> io::Result<()> {
+/// Copies at most `len` bytes of a file into a new file, and syncs them. Returns their number.
+fn copy_start(from: &Path, to: &Path, len: u64) -> io::Result<u64> {
     let mut copy = folder::create_new(to)?;
-    io::copy(&mut File::open(from)?.take(len), &mut copy)?;
-    folder::sync_file(&copy)
+    let copied = io::copy(&mut File::open(from)?.take(len), &mut copy)?;
+    folder::sync_and_close(copy)?;
+    Ok(copied)
 }

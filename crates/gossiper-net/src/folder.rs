@@ -195,7 +195,7 @@ pub(crate) fn put_notice(folder: &Path) -> io::Result<()> {
     let mut file = create(&new)?;
     file.set_len(0)?;
     file.write_all(NOTICE.as_bytes())?;
-    sync_file(&file)?;
+    sync_and_close(file)?;
     fs::rename(new, folder.join(DATABASE))?;
     sync(folder)
 }
@@ -257,6 +257,17 @@ pub(crate) fn sync(folder: &Path) -> io::Result<()> {
 /// Makes the content of a file last.
 pub(crate) fn sync_file(file: &File) -> io::Result<()> {
     or_plain_sync(file.sync_data(), file)
+}
+
+/// Makes the content of a finished file last. Some network volumes, such as `rclone mount`, ignore the sync, and report a
+/// failed write only from close(2). Dropping a [`File`] would discard that result.
+pub fn sync_and_close(file: File) -> io::Result<()> {
+    sync_file(&file)?;
+    nix::unistd::close(file).map_err(|errno| {
+        let error = io::Error::from(errno);
+        let reason = format!("the volume has failed to store a file, and may be full: {error}");
+        io::Error::new(error.kind(), reason)
+    })
 }
 
 /// On macOS, the standard library also empties the cache of the device, which network volumes can't.

@@ -572,6 +572,8 @@ pub use export::{
     Export, ExportEntry, ImportError, ImportOptions, ImportPlan, ImportStep, InvalidExport,
 };
 pub use folder::StoreError;
+#[doc(hidden)]
+pub use folder::sync_and_close;
 pub use follow::{Begin, Bookmark, EndReason, Ending, Follower, PatternError, Update, literal};
 #[doc(no_inline)]
 pub use futures_core::Stream;

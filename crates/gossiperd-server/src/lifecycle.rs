@@ -93,7 +93,7 @@ impl Lifecycle {
     /// Makes sure that the node stays away after a restart.
     pub(crate) fn mark_as_left(&self) -> io::Result<()> {
         let Some(data) = &self.data else { return Ok(()) };
-        File::create(data.join(LEFT))?;
+        gossiper_net::sync_and_close(File::create(data.join(LEFT))?)?;
         File::open(data)?.sync_all()
     }
 }

@@ -1,11 +1,12 @@
 //! The cluster's secret in a file.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
-use gossiper_net::Secret;
+use gossiper_net::{Secret, sync_and_close};
 use gossiperd_process::output::print;
 
 use crate::Failure;
@@ -13,7 +14,10 @@ use crate::Failure;
 /// `gossiperd secret`.
 pub fn create(file: Option<&Path>) -> Result<(), Failure> {
     let text = Secret::generate().to_text();
-    let Some(path) = file else { return print(text) };
+    let Some(path) = file else {
+        print(text)?;
+        return store_stdout().map_err(|error| format!("can't write to stdout: {error}").into());
+    };
     // Only the owner may read it, and no other process can see it with other permissions before.
     let created = File::options().write(true).create_new(true).mode(0o600).open(path);
     let mut file = created.map_err(|error| match error.kind() {
@@ -22,11 +26,18 @@ pub fn create(file: Option<&Path>) -> Result<(), Failure> {
         }
         _ => format!("can't create {}: {error}", path.display()),
     })?;
-    writeln!(file, "{text}").and_then(|()| file.sync_all()).map_err(|error| {
+    writeln!(file, "{text}").and_then(|()| sync_and_close(file)).map_err(|error| {
         // Without a secret, the file would only be in the way.
         _ = fs::remove_file(path);
         format!("can't write to {}: {error}", path.display()).into()
     })
+}
+
+/// Makes the output last if it goes to a file, as in `gossiperd secret >cluster.key`. Closing a duplicate reports the same
+/// errors as closing stdout.
+fn store_stdout() -> io::Result<()> {
+    let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    if stdout.metadata()?.is_file() { sync_and_close(stdout) } else { Ok(()) }
 }
 
 /// Reads a secret. If there is no file yet, it gets a new one.

@@ -1,5 +1,6 @@
 //! Backups of running nodes, and nodes that start on them.
 
+mod closing;
 mod volumes;
 
 use std::collections::BTreeMap;
