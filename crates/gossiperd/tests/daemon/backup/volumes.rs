@@ -73,7 +73,7 @@ fn the_next_backup_works_after_a_full_target_and_after_a_kill() {
     node.api.publish("load", &payload(71));
     let output = run(&on_tuesday, "");
     let [stdout, stderr] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
-    assert!(stderr.starts_with("copied the files"), "{stderr}");
+    assert!(stderr.starts_with("copied the files to another volume"), "{stderr}");
     assert_eq!(stdout, format!("{tuesday} has all messages that the node had stored\n"));
     assert_eq!(entries(backups), [Path::new(&tuesday)]);
     assert!(!has_links(&node));
@@ -84,6 +84,19 @@ fn the_next_backup_works_after_a_full_target_and_after_a_kill() {
         Command::new("cp").args(["-a", &tuesday, &cluster.path("a")]).status().unwrap().success()
     );
     assert!(numbers(&cluster.node("a", &[]).api).into_iter().eq(1..=71));
+}
+
+#[test]
+fn a_bind_mount_of_the_nodes_volume_is_not_called_another_volume() {
+    let cluster = Cluster::new();
+    let Some(_volume) = Volume::new(cluster.path("a"), 80_000_000) else { return };
+    let _node = cluster.node("a", &[]);
+    let script =
+        r#"mkdir bound && mount --bind bound bound && exec "$0" backup --data . bound/monday"#;
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh", "-c", script, GOSSIPERD]).current_dir(cluster.path("a"));
+    let notes = String::from_utf8(command.output().unwrap().stderr).unwrap();
+    assert!(notes.starts_with("copied") && notes.contains("is on the node's volume"), "{notes}");
 }
 
 #[test]
