@@ -18,7 +18,8 @@ const RENEWALS_PER_TTL: u32 = 3;
 /// A key that is renewed in the background. See [`Topic::hold`].
 ///
 /// Dropping it removes the key in the background. A program that is about to end calls
-/// [`release`](Self::release) instead, or the key stays until its TTL ends.
+/// [`release`](Self::release) instead, or the key stays until its TTL ends. You can hold the same key
+/// again at once, because the removal spares a newer value. A `Hold` keeps its node [running](crate#shutting-down).
 #[derive(Debug)]
 #[must_use = "dropping it removes the key"]
 pub struct Hold {
@@ -71,6 +72,9 @@ impl Hold {
 
     /// Stops the renewals, and removes the key, unless someone else has set it since the last renewal. Nodes
     /// [forget](crate::Edit::release) the key as soon as they would if it had expired.
+    ///
+    /// If the last renewal has [failed](Self::error), the hold can't recognize its own value, and removes any value. At a
+    /// node that joins for the first time, the removal [waits for the cluster's values](crate::Gossiper::wait_for_values).
     ///
     /// # Errors
     ///
@@ -129,14 +133,15 @@ impl Renewer {
     }
 
     async fn remove(&self) -> Result<(), PublishError> {
+        let mut removal = self.topic.edit(&self.key);
         // A renewal that has failed may still have been stored, under an id that is unknown here.
-        let is_sure = self.errors.borrow().is_none();
-        if is_sure
-            && let Ok(Some(entry)) = self.topic.entry(&self.key)
-            && entry.id != self.last
-        {
-            return Ok(());
+        if self.errors.borrow().is_none() {
+            // Unlike a read, a condition also sees a successor's write that is still in the node's queue.
+            removal = removal.if_match([self.last]);
         }
-        self.topic.edit(&self.key).release(self.ttl).await.map(drop)
+        match removal.release(self.ttl).await {
+            Ok(_) | Err(PublishError::Unmet { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 }

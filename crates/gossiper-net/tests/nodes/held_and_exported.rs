@@ -43,6 +43,23 @@ async fn a_release_leaves_the_value_of_a_successor() {
 }
 
 #[tokio::test]
+async fn a_dropped_hold_leaves_the_key_of_a_successor_whose_write_is_still_queued() {
+    let node = Node::start("a", builder("a", None), None).await;
+    let players = node.gossiper.topic("players");
+    for player in 0..20 {
+        let key = format!("player{player}");
+        let old = players.hold(&key, "old session", HOUR).await.unwrap();
+        // `release` is a drop that says when the removal has ended.
+        let (released, new) =
+            tokio::join!(biased; old.release(), players.hold(&key, "new session", HOUR));
+        released.unwrap();
+        assert_eq!(players.get(&key).unwrap().unwrap(), "new session");
+        new.unwrap().release().await.unwrap();
+        assert_eq!(players.get(&key).unwrap(), None);
+    }
+}
+
+#[tokio::test]
 async fn an_import_restores_an_export() {
     let node = Node::start("a", builder("a", None), None).await;
     let (from, to) = (node.gossiper.topic("from"), node.gossiper.topic("to"));
