@@ -16,6 +16,7 @@ use gossiper_member::node::past::Past;
 use gossiper_member::node::{Input, Limits, Node};
 use iroh::Endpoint;
 use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::{Address, Admission, InvalidAddress, Secret, check_host, to_key};
@@ -24,6 +25,7 @@ use crate::endpoint::{OWN_INITIAL_RTT, bind, release};
 use crate::folder::StoreError;
 use crate::follow::PatternError;
 use crate::gossiper::{Gossiper, Inner};
+use crate::incoming::accept_all;
 use crate::links::{Links, Me, Timeouts};
 use crate::run::Task;
 use crate::stats::Counters;
@@ -279,12 +281,12 @@ impl Builder {
             }
         };
         let joined = gossiper.join(join);
-        let router = gossiper.own_router(endpoint.clone()).spawn();
+        // Unlike a lone task, a set also ends if the node panics.
+        let mut acceptor = JoinSet::new();
+        acceptor.spawn(accept_all(endpoint.clone(), gossiper.0.links.clone()));
         gossiper.run(async move {
             node.await;
-            // A panic of the router's task was already reported.
-            _ = router.shutdown().await;
-            drop(router);
+            acceptor.shutdown().await;
             release(endpoint).await;
         });
         if let Err(error) = joined {

@@ -3,13 +3,13 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use std::{fmt, io, iter};
+use std::{io, iter};
 
 use iroh::endpoint::{
-    BindOpts, Connection, Incoming, IncomingAddr, MtuDiscoveryConfig, PortmapperConfig,
-    QuicTransportConfig, QuicTransportConfigBuilder, presets,
+    BindOpts, Incoming, IncomingAddr, MtuDiscoveryConfig, PortmapperConfig, QuicTransportConfig,
+    QuicTransportConfigBuilder, presets,
 };
-use iroh::protocol::{AcceptError, IncomingFilterOutcome, ProtocolHandler, Router, RouterBuilder};
+use iroh::protocol::{IncomingFilterOutcome, Router, RouterBuilder};
 use iroh::{Endpoint, EndpointId, NetReportConfig, RelayMode, SecretKey};
 use tokio::time::sleep;
 
@@ -181,49 +181,30 @@ impl Gossiper {
     /// It also lets nodes join that [don't know this one's name](crate::Address::any).
     #[must_use]
     pub fn router(&self, endpoint: Endpoint) -> RouterBuilder {
-        self.filtering_router(endpoint).accept(ALPN, self.clone())
-    }
-
-    /// The router for an endpoint of the node's own. It holds no handle, so the node stops when the application has
-    /// dropped its handles.
-    pub(crate) fn own_router(&self, endpoint: Endpoint) -> RouterBuilder {
-        self.filtering_router(endpoint).accept(ALPN, Acceptor(self.0.links.clone()))
-    }
-
-    fn filtering_router(&self, endpoint: Endpoint) -> RouterBuilder {
-        let (me, links) = (addressee(endpoint.id()), self.0.links.clone());
-        let handshakes = Handshakes::new(UNPROVEN_HANDSHAKES_MAX);
-        let filter = move |incoming: &Incoming| {
-            let names = incoming.decrypt().and_then(|packet| packet.alpns());
-            let names = Vec::from_iter(names.into_iter().flatten().map_while(Result::ok));
-            if names.iter().any(|name| name.starts_with(ADDRESSEE) && *name != me) {
-                return IncomingFilterOutcome::Ignore;
-            }
-            if let IncomingAddr::Ip(from) = incoming.remote_addr() {
-                links.on_handshake(from);
-                if let Some(outcome) = links.answer_knock(&names, from) {
-                    return outcome;
-                }
-            }
-            handshakes.admit(incoming.remote_addr_validated(), Instant::now())
-        };
-        Router::builder(endpoint).incoming_filter(Arc::new(filter))
+        let filter = filter(endpoint.id(), self.0.links.clone());
+        Router::builder(endpoint).incoming_filter(Arc::new(filter)).accept(ALPN, self.clone())
     }
 }
 
-/// Passes a router's connections to the links.
-struct Acceptor(Links);
-
-impl fmt::Debug for Acceptor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Acceptor").finish_non_exhaustive()
-    }
-}
-
-impl ProtocolHandler for Acceptor {
-    async fn accept(&self, connection: Connection) -> Result<(), AcceptError> {
-        self.0.accept(connection).await;
-        Ok(())
+/// Decides what becomes of each handshake at the endpoint `me`, and answers discovery probes.
+pub(crate) fn filter(
+    me: EndpointId,
+    links: Links,
+) -> impl Fn(&Incoming) -> IncomingFilterOutcome + Send + Sync {
+    let (me, handshakes) = (addressee(me), Handshakes::new(UNPROVEN_HANDSHAKES_MAX));
+    move |incoming| {
+        let names = incoming.decrypt().and_then(|packet| packet.alpns());
+        let names = Vec::from_iter(names.into_iter().flatten().map_while(Result::ok));
+        if names.iter().any(|name| name.starts_with(ADDRESSEE) && *name != me) {
+            return IncomingFilterOutcome::Ignore;
+        }
+        if let IncomingAddr::Ip(from) = incoming.remote_addr() {
+            links.on_handshake(from);
+            if let Some(outcome) = links.answer_knock(&names, from) {
+                return outcome;
+            }
+        }
+        handshakes.admit(incoming.remote_addr_validated(), Instant::now())
     }
 }
 

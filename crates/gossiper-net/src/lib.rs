@@ -470,7 +470,9 @@
 //! itself. To monitor a node, use [`Gossiper::members`], [`Gossiper::storage_error`], and
 //! [`Gossiper::stats`], which counts everything that the node drops. The node logs with
 //! [`tracing`](https://docs.rs/tracing), so install a subscriber to see its warnings. Where those
-//! advise the daemon's flag `--join`, they mean the seeds.
+//! advise the daemon's flag `--join`, they mean the seeds. A healthy node from [`Builder::start`] logs no
+//! warning. On an endpoint of your own, iroh's router warns of each discovery probe ("Ignoring
+//! connection"), so add `iroh=error` to your subscriber's filter there.
 //!
 //! A node reads the system's clock. So test it in real time: Tokio's paused clock doesn't speed it up.
 //!
@@ -530,6 +532,7 @@ mod gossiper;
 mod hand_over;
 mod history;
 mod hold;
+mod incoming;
 mod links;
 mod members;
 mod migrate;

@@ -31,7 +31,7 @@ pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
 #[derive(Clone)]
 pub(crate) struct Logged {
     level: Level,
-    lines: Arc<Mutex<Vec<String>>>,
+    lines: Arc<Mutex<Vec<(Level, String)>>>,
 }
 
 impl Logged {
@@ -45,7 +45,17 @@ impl Logged {
     }
 
     pub(crate) fn lines(&self) -> Vec<String> {
-        self.lines.lock().unwrap().clone()
+        self.lines_at(self.level)
+    }
+
+    /// The warnings and errors among the lines.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.lines_at(Level::WARN)
+    }
+
+    fn lines_at(&self, level: Level) -> Vec<String> {
+        let lines = self.lines.lock().unwrap();
+        lines.iter().filter(|(own, _)| *own <= level).map(|(_, line)| line.clone()).collect()
     }
 }
 
@@ -61,7 +71,7 @@ impl tracing::Subscriber for Logged {
 
     fn event(&self, event: &tracing::Event<'_>) {
         event.record(&mut |_: &Field, value: &dyn Debug| {
-            self.lines.lock().unwrap().push(format!("{value:?}"));
+            self.lines.lock().unwrap().push((*event.metadata().level(), format!("{value:?}")));
         });
     }
 
