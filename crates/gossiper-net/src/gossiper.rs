@@ -25,8 +25,8 @@ use crate::zones::ZoneReach;
 
 /// One node of a cluster that broadcasts messages.
 ///
-/// Clones share the same node. It stops on [`shutdown`](Self::shutdown), or when the last clone is
-/// dropped.
+/// Clones share the same node. It stops on [`shutdown`](Self::shutdown), or when its last
+/// [handle](crate#shutting-down) is dropped. Besides the clones, values such as a [`Topic`] and a [`Sent`](crate::Sent) are handles.
 #[derive(Clone)]
 pub struct Gossiper(pub(crate) Arc<Inner>);
 

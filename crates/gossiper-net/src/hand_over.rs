@@ -53,7 +53,8 @@ impl Drained {
 impl Gossiper {
     /// Prepares this node to leave: waits until it has handed over each message that it keeps.
     ///
-    /// From this call on, the node refuses writes, and doesn't count for [`reached`](crate::Sent::reached) or for the
+    /// From this call on, the node refuses writes with [`PublishError::Store`](crate::PublishError::Store), whose text
+    /// says that the node is leaving. It also doesn't count for [`reached`](crate::Sent::reached) or for the
     /// hand-over of another node. So several nodes can leave at once. That ends if the call fails or is canceled.
     ///
     /// A message is handed over if a connected member keeps it as durably as this node, or has removed it under

@@ -251,6 +251,14 @@
 //! }
 //! ```
 //!
+//! From the start of `drain` on, the node refuses writes with [`PublishError::Store`], and stores none of them. So
+//! stop your own writers first.
+//!
+//! **When you stop everything, stop the nodes with data folders last,** after the replicas in memory
+//! have left. Only a running node hears that a replica leaves. A node that stops earlier still has those
+//! replicas in its member list when it returns, and after two such stops, the healthy nodes can be a minority, and
+//! `Isolated`. If that has happened, call [`Gossiper::forget`] for each replica that is gone.
+//!
 //! A replica that crashes can't leave, and each new replica then waits five seconds for that member
 //! before it is ready. Remove the dead replica's name with [`Gossiper::forget`] at any other
 //! node; [`Gossiper::watch_members`] reports which members are down. A node whose name and folder
@@ -480,8 +488,14 @@
 //!
 //! Before your program exits, call [`Gossiper::shutdown`] if the node will return under its name,
 //! and [drain and leave](#5-leave) if it won't. Both store and send the queued messages, end all
-//! streams, and free the port. Dropping the last handle also stops the node, but in the background,
-//! so the program may exit first. After `shutdown`, a node remains a member, and resumes from its folder:
+//! streams, and free the port.
+//!
+//! Dropping the last handle also stops the node, but in the background, so the program may exit
+//! first. **The handles are more than the clones of [`Gossiper`]:** a [`Topic`], an [`Edit`], a [`Hold`], a
+//! [`Reader`], a [`Receipt`], a [`Sent`], and a [`Drained`] each keep the node running, too. So to remember a
+//! message, store its [`Sent::id`] instead of the `Sent`.
+//!
+//! After `shutdown`, a node remains a member, and resumes from its folder:
 //!
 //! ```
 //! # use gossiper_net::{Gossiper, PublishError, Secret};

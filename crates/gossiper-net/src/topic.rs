@@ -33,7 +33,7 @@ const UNMET_WAITS: Duration = Duration::from_secs(1);
 pub(crate) const QUEUE_BYTES: usize = 128 << 20;
 pub(crate) const QUEUED_BYTES: usize = 400;
 
-/// A topic of a [`Gossiper`].
+/// A topic of a [`Gossiper`]. It keeps the node [running](crate#shutting-down).
 #[derive(Clone, Debug)]
 pub struct Topic {
     pub(crate) gossiper: Gossiper,
@@ -58,6 +58,9 @@ pub enum PublishError {
     TopicTooLong,
     /// The message couldn't be written to the disk, which may be full. The node retries, so the
     /// message may still be sent later.
+    ///
+    /// A node that [drains](Gossiper::drain) also refuses writes with this error, whose text then says that the node
+    /// is leaving. The node doesn't retry such a write, so make it at another node.
     #[error("can't store the message: {0}")]
     Store(Arc<io::Error>),
     /// These members run an older version, which would misread the message.
@@ -400,7 +403,7 @@ fn reason<T: std::error::Error + 'static>(error: &io::Error) -> Option<&T> {
     error.get_ref()?.downcast_ref()
 }
 
-/// A published message.
+/// A published message. It keeps the node [running](crate#shutting-down), so store its [`id`](Self::id) instead.
 #[derive(Clone, Debug)]
 pub struct Sent {
     gossiper: Gossiper,

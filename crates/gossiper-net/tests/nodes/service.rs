@@ -151,6 +151,43 @@ async fn slow_a_replica_with_a_wrong_secret_is_not_ready_when_its_node_reports_a
 }
 
 #[tokio::test]
+async fn replicas_that_leave_before_the_node_with_a_folder_stops_are_no_members_afterwards() {
+    let folder = tempdir().unwrap();
+    let start_keeper = || builder("keeper", Some(folder.path())).start(secret(), any_port(), []);
+    let keeper = start_keeper().await.unwrap();
+    let seed = Address::any(&keeper.members()[0].addresses[0]).unwrap();
+    let start = |name| Service::start(name, secret(), any_port(), vec![seed.clone()]);
+    let (a, b) = (start("a").await.unwrap(), start("b").await.unwrap());
+    until("readiness", async || a.check_ready().is_ok() && b.check_ready().is_ok()).await;
+    a.set_settings(&CHOSEN).await.unwrap();
+
+    let stopped = tokio::join!(a.stop(PATIENCE), b.stop(PATIENCE));
+    stopped.0.and(stopped.1).unwrap();
+    keeper.shutdown().await;
+
+    let keeper = start_keeper().await.unwrap();
+    assert_eq!(Vec::from_iter(keeper.members().into_iter().map(|member| member.name)), ["keeper"]);
+    assert!(keeper.topic("config").get("settings").unwrap().is_some());
+}
+
+#[tokio::test]
+async fn forgetting_the_replicas_that_have_stopped_last_ends_the_isolation() {
+    let folder = tempdir().unwrap();
+    let start_keeper = || builder("keeper", Some(folder.path())).start(secret(), any_port(), []);
+    let keeper = start_keeper().await.unwrap();
+    let seed = Address::any(&keeper.members()[0].addresses[0]).unwrap();
+    let replica = Service::start("a", secret(), any_port(), vec![seed]).await.unwrap();
+    until("readiness", async || replica.check_ready().is_ok()).await;
+    keeper.shutdown().await;
+    replica.node.leave().await;
+
+    let keeper = start_keeper().await.unwrap();
+    until("isolation", async || keeper.status().state == Currency::Isolated).await;
+    keeper.forget("a").unwrap();
+    until("the end of the isolation", async || keeper.status().state == Currency::CaughtUp).await;
+}
+
+#[tokio::test]
 async fn the_setting_survives_three_rolling_deployments_with_new_names() {
     let mut running = Vec::new();
     for replica in 0..2 {
