@@ -124,9 +124,9 @@ impl Builder {
     /// The node's zone: a name for its site, such as a region or a data center. Up to 64 ASCII letters,
     /// digits, `.`, `_` and `-`. You may change the zone at a restart.
     ///
-    /// A message enters each zone once, and a node that catches up asks its own zone first. Wrong or
-    /// missing zones cost only time and traffic. [`Sent::reached_zones`](crate::Sent::reached_zones) waits
-    /// for several zones.
+    /// A message enters each zone once, and a node that catches up asks its own zone first.
+    /// [`Sent::reached_zones`](crate::Sent::reached_zones) waits for several zones, and trusts their names. So a wrong zone
+    /// can cost durability: with `eu` at one node and `EU` at another, a single site counts as two zones.
     #[must_use]
     pub fn zone(mut self, zone: impl Into<String>) -> Self {
         self.zone = Some(zone.into());

@@ -33,9 +33,9 @@ pub struct ServeArgs {
 
     /// This node's site, such as a region or a data center: up to 64 letters, digits, `.`, `_` and `-`
     ///
-    /// A message enters each zone once, and a node that catches up asks its own zone first. Wrong or
-    /// missing zones cost only time and traffic. A node can get another zone at any restart. Case
-    /// matters in the name.
+    /// A message enters each zone once, and a node that catches up asks its own zone first. A wrong
+    /// zone can cost durability: case matters, so with `eu` and `EU`, one site counts as two for a write
+    /// with `--zones 2`. A node can get another zone at any restart.
     #[arg(long, value_name = "NAME")]
     pub(crate) zone: Option<Zone>,
 
