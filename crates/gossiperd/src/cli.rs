@@ -156,8 +156,10 @@ pub(crate) struct ForgetArgs {
 #[command(after_help = "\
 Example:
   mountpoint /mnt/backups &&
+    gossiperd members | grep 'status caught_up' &&
     gossiperd backup --data /var/lib/gossiper /mnt/backups/monday
 
+The command also copies a node that is stopped, stale, or empty, so the example first asks the node. \
 Run it as root or as the user that runs the node. The target appears only when it is complete. \
 One node's backup serves all nodes, but has no secret, tokens, or certificates.
 

@@ -1,7 +1,7 @@
 # Turns new mount and UTS namespaces into a machine whose files are in $machine. The test appends
 # the commands to run there.
 set -eu
-mkdir -p "$machine"/{etc/{systemd/system,prometheus},var/lib,usr/local/bin,mnt/backups,target/release}
+mkdir -p "$machine"/{etc/{cron.daily,systemd/system,prometheus},var/lib,usr/local/bin,mnt/backups,target/release}
 cd "$machine"
 if [ ! -e deploy ]; then
   cp -r "$repository/deploy" .

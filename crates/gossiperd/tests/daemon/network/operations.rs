@@ -1,7 +1,9 @@
 //! Follows `docs/daemon/operations.md` on machines that have their own files, host names, and networks. One
 //! DNS name stands for all of them.
 
+mod application;
 mod disaster;
+mod newer_values;
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -16,9 +18,22 @@ use crate::volume::Volume;
 
 const ALL: &[usize] = &[1, 2, 3];
 
+const PAGE: &str = include_str!("../../../../../docs/daemon/operations.md");
+const BACK_UP: &str = "gossiperd backup";
+const RESTORE: &str = "old-XXXXXX";
+
+/// The blocks that only [`newer_values`] follows.
+fn blocks_for_whole_cluster() -> BTreeSet<&'static str> {
+    let (_, section) = PAGE.split_once("### Restore the whole cluster").unwrap();
+    blocks_of(section.split_once("\n## ").unwrap().0).collect()
+}
+
 fn blocks() -> impl Iterator<Item = &'static str> {
-    let page = include_str!("../../../../../docs/daemon/operations.md");
-    page.split("```sh\n").skip(1).map(|rest| rest.split_once("```").unwrap().0)
+    blocks_of(PAGE)
+}
+
+fn blocks_of(text: &str) -> impl Iterator<Item = &str> {
+    text.split("```sh\n").skip(1).map(|rest| rest.split_once("```").unwrap().0)
 }
 
 fn api(number: usize) -> Api {
@@ -89,6 +104,29 @@ impl Machines {
         self.run(numbers, self.take(words));
     }
 
+    /// Repeats a backup until it succeeds, because even a healthy node is catching up now and then.
+    fn back_up(&self, numbers: &[usize], block: &str) {
+        self.run(numbers, &format!("until (\n{block}\n); do sleep 0.5; done"));
+    }
+
+    /// Installs the nightly job, and returns the command that runs it as cron does.
+    fn install_nightly_job(&self, number: usize) -> &'static str {
+        self.follow(&[number], "cron.daily");
+        "env -i PATH=/usr/bin:/bin /etc/cron.daily/gossiper-backup"
+    }
+
+    /// Leaves nothing of the machines, and sets up new machines as far as the manual says.
+    fn start_over(&self) {
+        self.run(&[1], "tar -cf ../settings.tar -C /etc gossiper");
+        self.run(ALL, "signal=KILL systemctl stop gossiperd");
+        for number in ALL {
+            fs::remove_dir_all(self.cluster.path(&format!("n{number}"))).unwrap();
+        }
+        self.follow(ALL, "useradd");
+        self.run(ALL, "tar -xf ../settings.tar -C /etc --no-same-owner");
+        self.run(ALL, &self.take("enable --now").replace("systemctl enable --now gossiperd", ":"));
+    }
+
     fn read(&self, number: usize, file: &str) -> String {
         fs::read_to_string(self.cluster.path(&format!("n{number}/{file}"))).unwrap_or_default()
     }
@@ -107,8 +145,8 @@ impl Machines {
     fn maintain(&self) {
         ALL.iter().for_each(|&number| self.follow(&[number], "cp /usr/local/bin"));
         self.follow(&[2], "mv /usr/local/bin");
-        self.follow(&[2], "gossiperd backup");
-        self.follow(&[2], "old-XXXXXX");
+        self.back_up(&[2], self.take(BACK_UP));
+        self.follow(&[2], RESTORE);
         self.follow(&[1], "secret /etc/gossiper/new.key");
         self.run(&[2, 3], "cp ../n1/etc/gossiper/new.key /etc/gossiper");
         self.follow(ALL, "new.key >>");
@@ -123,7 +161,7 @@ impl Machines {
     /// The backup is from before the secret was rotated, so this takes one with the present secret.
     fn restore_topic(&self) {
         self.run(&[2], "gossiperd set switches checkout off --reach 3; rm -r /mnt/backups/monday");
-        self.follow(&[2], "gossiperd backup");
+        self.back_up(&[2], self.take(BACK_UP));
         self.run(
             &[1],
             "gossiperd remove-topic switches; gossiperd set switches later on --reach 3",
@@ -191,6 +229,8 @@ impl Machines {
         let as_prometheus = "gossiperd topics --token-file /etc/prometheus/gossiper.token \
                              --ca-file /etc/prometheus/gossiper-ca.crt";
         self.run(&[1], &format!("{variables}gossiperd publish t secret\n{as_prometheus}"));
+        assert_eq!(self.paste(&[1], self.install_nightly_job(1)), [false], "the node is isolated");
+        self.run(&[1], "test \"$(ls -A /mnt/backups)\" = monday");
     }
 }
 
@@ -232,6 +272,6 @@ fn every_command_for_operators_works() {
         machines.replace();
         machines.start_alone();
         machines.add_tls();
-        assert_eq!(*machines.unused.lock().unwrap(), BTreeSet::new());
+        assert_eq!(*machines.unused.lock().unwrap(), blocks_for_whole_cluster());
     });
 }

@@ -1,53 +1,21 @@
 //! All machines are lost, and the manual's blocks bring the cluster back, while an application keeps running.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{ChildStdout, Command, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 use std::time::Duration;
-use std::{fs, thread};
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{ALL, Machines, api, are_whole};
+use super::application::Application;
+use super::{ALL, BACK_UP, Machines, RESTORE, api, are_whole};
 use crate::network::in_own_thread;
 use crate::skip;
-use crate::support::{Process, TOKEN, payloads, wait_until};
+use crate::support::{payloads, wait_until};
 use crate::volume::Volume;
 
-const BACK_UP: &str = "gossiperd backup";
-const RESTORE: &str = "old-XXXXXX";
 const VOLUME_BYTES: u64 = 1 << 30;
-
-/// A process with a view of the JavaScript client. It has no cache file.
-struct Application {
-    process: Process,
-    answers: BufReader<ChildStdout>,
-}
-
-impl Application {
-    fn start() -> Self {
-        let script =
-            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/daemon/network/operations/view.mjs");
-        let mut command = Command::new("node");
-        command.args([script, TOKEN]).args(ALL.iter().map(|&number| api(number).url()));
-        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let answers = BufReader::new(process.stdout.take().unwrap());
-        Self { process: Process(process), answers }
-    }
-
-    fn ask(&mut self) -> Value {
-        self.process.0.stdin.as_ref().unwrap().write_all(b"\n").unwrap();
-        let mut line = String::new();
-        self.answers.read_line(&mut line).unwrap();
-        serde_json::from_str(&line).unwrap()
-    }
-
-    fn wait_for(&mut self, field: &str, value: &Value) {
-        wait_until(&format!("the view's {field} is {value}"), || self.ask()[field] == *value);
-    }
-}
 
 /// Publishes at all nodes while `work` runs. Returns the messages that all nodes had stored before `work` began.
 fn under_load(work: impl FnOnce()) -> BTreeSet<String> {
@@ -97,18 +65,6 @@ impl Machines {
         self.take(words).replace("monday", name)
     }
 
-    /// Leaves nothing of the machines, and sets up new machines as far as the manual says.
-    fn start_over(&self) {
-        self.run(&[1], "tar -cf ../settings.tar -C /etc gossiper");
-        self.run(ALL, "signal=KILL systemctl stop gossiperd");
-        for number in ALL {
-            fs::remove_dir_all(self.cluster.path(&format!("n{number}"))).unwrap();
-        }
-        self.follow(ALL, "useradd");
-        self.run(ALL, "tar -xf ../settings.tar -C /etc --no-same-owner");
-        self.run(ALL, &self.take("enable --now").replace("systemctl enable --now gossiperd", ":"));
-    }
-
     /// Lets each command of the restore fail in turn.
     fn fail_to_restore(&self, number: usize) {
         let restore = self.for_backup(RESTORE, "n1");
@@ -133,15 +89,14 @@ fn three_daemons_under_load_are_backed_up_destroyed_and_restored() {
             machines.run(&[1], &format!("gossiperd set flags {flag} --reach 3 --timeout 100s"));
         };
         ["checkout off", "search on"].into_iter().for_each(set);
-        let mut application = Application::start();
+        let mut application = Application::start(&json!({ "topic": "flags" }));
         application.wait_for("flags", &json!({ "checkout": "off", "search": "on" }));
 
         assert_eq!(machines.paste(&[1], machines.take(BACK_UP)), [false], "nothing is mounted");
         machines.run(&[1], "test -z \"$(ls -A /mnt/backups)\"");
         let _backups = machines.mount_backups();
         let stored = under_load(|| {
-            let back_up = machines.for_backup(BACK_UP, "$(hostname)");
-            assert_eq!(machines.paste(ALL, &back_up), [true; 3]);
+            machines.back_up(ALL, &machines.for_backup(BACK_UP, "$(hostname)"));
             set("search off");
             application.wait_for("changes", &json!(["search=off"]));
             machines.start_over();

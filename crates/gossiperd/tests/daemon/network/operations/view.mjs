@@ -1,11 +1,16 @@
-// An application with a view of the topic `flags`. It answers each line of its input with what it knows.
+// An application with a view. It answers each line of its input with what it knows.
+//
+// Its options are JSON: the `topic`, a `caFile` if the nodes have TLS, and the options of `view`.
 
 import process from "node:process";
 import { createInterface } from "node:readline";
 import { Gossiper } from "../../../../../../clients/javascript/src/index.js";
 
-const [token, ...urls] = process.argv.slice(2);
-const flags = await new Gossiper(urls, { token, retryFor: 120_000 }).topic("flags").view();
+const [token, json, ...hosts] = process.argv.slice(2);
+const { topic, caFile, ...options } = JSON.parse(json);
+const urls = hosts.map((host) => `${caFile ? "https" : "http"}://${host}`);
+const gossiper = new Gossiper(urls, { token, caFile, retryFor: 120_000 });
+const flags = await gossiper.topic(topic).view(options);
 const changes = [];
 flags.onChange(({ key, value }) => changes.push(`${key}=${value}`));
 const lines = createInterface({ input: process.stdin });
