@@ -75,8 +75,11 @@ export class LostKeys {
     if (this.size > SHOWN_MAX) shown.push(`and ${this.size - SHOWN_MAX} more`);
     return (
       "the cluster lacks changes that this client keeps, for " +
-      `${shown.join(", ")}; if all members are up, ` +
-      "`gossiperd republish` makes the cluster's values count again"
+      `${shown.join(", ")}. To keep those changes, ` +
+      "first copy the view's values or its cache file, " +
+      'and make the changes again, as "Restore the whole cluster" in the manual describes. ' +
+      "Without that step, `gossiperd republish` discards them, " +
+      "because it replaces them with the cluster's older values"
     );
   }
 }

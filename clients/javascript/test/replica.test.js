@@ -205,6 +205,7 @@ test("a kept key costs a scan only when the oldest value changes", (t) => {
     wait();
   }
   assert.deepEqual([scans.callCount(), replica.lost.names], [2, [["t", "n"]]]);
+  assert.match(replica.lost.describe(), /To keep .* `gossiperd republish` discards/);
   set("a", 60);
   set("b", 60);
   wait();

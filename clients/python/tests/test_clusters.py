@@ -222,7 +222,8 @@ def test_a_view_names_what_a_restored_cluster_lacks_until_it_is_republished(clus
         state = next(it for it in states if len(it["lost"]) == 3 and not it["current"])
         assert state["values"] == {"flag": "wrong", "same": "good", "switch": "off"}
         assert state["lost"] == ["flag", "gone", "switch"]
-        assert "flag" in state["problem"] and "gossiperd republish" in state["problem"]
+        keeping, discarding = state["problem"].split("`gossiperd republish`")
+        assert "flag" in keeping and "To keep" in keeping and "discards" in discarding
         subprocess.run([NEWEST, "republish", "--all", "--url", node.url], check=True)
         state = first(states, "current")
         assert (state["values"], state["lost"]) == (dict.fromkeys(state["values"], "good"), [])

@@ -55,6 +55,9 @@ class LostKeys:
         shown = ", ".join(f"{key!r} of {topic!r}" for topic, key in names[:SHOWN_MAX])
         more = f", and {len(names) - SHOWN_MAX} more" if len(names) > SHOWN_MAX else ""
         return (
-            f"the cluster lacks changes that this client keeps, for {shown}{more}; if all "
-            "members are up, `gossiperd republish` makes the cluster's values count again"
+            f"the cluster lacks changes that this client keeps, for {shown}{more}. To keep those "
+            "changes, first copy the view's values or its cache file, and make the changes again, "
+            'as "Restore the whole cluster" in the manual describes. Without that step, '
+            "`gossiperd republish` discards them, because it replaces them with the cluster's "
+            "older values"
         )

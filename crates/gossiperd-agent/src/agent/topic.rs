@@ -178,16 +178,19 @@ impl Topic {
     ) -> BTreeMap<String, (Stamp, String)> {
         let topic = shlex::try_quote(&folder.meta().topic).unwrap_or_default();
         let undone = format!(
-            "the agent has a later change than the cluster, and doesn't go back. If the cluster \
-             was restored from a backup, run: gossiperd republish {topic}"
+            "the agent has a later change than the cluster, and doesn't go back. To keep \
+             that change, first copy the agent's folder, and make the change again, as \"Restore the \
+             whole cluster\" in the manual describes. Without that step, `gossiperd republish {topic}` \
+             discards the change, because it replaces the files with the cluster's older values"
         );
         let mut lost = BTreeMap::new();
         for (key, record) in self.open.iter().filter_map(|key| folder.records().get_key_value(key))
         {
             if record.content().is_some() && !self.changes.contains_key(key) {
                 let error = format!(
-                    "{key} stays: the node has neither its value nor a later change. To delete the \
-                     file, remove the key"
+                    "{key} stays: the node has neither its value nor a later change. To keep the \
+                     value, set the key from this file. Removing the key deletes the file, which may \
+                     be the last copy"
                 );
                 lost.insert(key.clone(), (record.stamp.clone(), error));
             }

@@ -100,12 +100,15 @@ fn agents_name_the_changes_that_a_restored_cluster_lacks_and_follow_new_writes()
                 "{key:?} isn't applied: the agent has a later change than the cluster"
             ));
         }
+        agent.wait_for_log("To keep that change, first copy the agent's folder");
+        agent.wait_for_log("`gossiperd republish t` discards the change");
         agent.wait_for_log("\"added\" isn't applied");
         assert_eq!(files(agent), ["2", "", "2"]);
     }
     wait_for_state(&node, "", "failed", 2);
     stdout(&["republish", "t", &url], "");
     agents.iter().for_each(|agent| agent.wait_for_log("added stays"));
+    agents.iter().for_each(|agent| agent.wait_for_log("To keep the value, set the key"));
     stdout(&["remove", "t", "added", &url], "");
     wait_for_state(&node, "", "applied", 2);
     assert!(agents.iter().all(|agent| files(agent) == ["1", "1", ""]));
