@@ -163,6 +163,8 @@ async fn replicas_that_leave_before_the_node_with_a_folder_stops_are_no_members_
 
     let stopped = tokio::join!(a.stop(PATIENCE), b.stop(PATIENCE));
     stopped.0.and(stopped.1).unwrap();
+    // `leave` waits only three seconds for its peers, and a busy machine can take longer.
+    until("the departures", async || keeper.members().len() == 1).await;
     keeper.shutdown().await;
 
     let keeper = start_keeper().await.unwrap();
