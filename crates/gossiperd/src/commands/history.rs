@@ -130,9 +130,14 @@ pub(super) fn preview(value: &[u8]) -> String {
     }
     let shown = |end: usize| escape::field(&value[..end], &["(", "…"]);
     let is_boundary = |end: usize| value.get(end).is_none_or(|byte| byte & 0xc0 != 0x80);
-    let fits = |end: &usize| is_boundary(*end) && shown(*end).chars().count() <= PREVIEW_WIDTH;
-    // A character has up to four bytes.
-    let end = (0..=value.len().min(4 * PREVIEW_WIDTH)).rev().find(fits).unwrap_or(0);
+    let fits = |end: &usize| shown(*end).chars().count() <= PREVIEW_WIDTH;
+    if value.len() <= PREVIEW_WIDTH && fits(&value.len()) {
+        return shown(value.len());
+    }
+    // A character has up to four bytes. A longer beginning is never shown in fewer characters.
+    let ends = (0..=value.len().min(4 * PREVIEW_WIDTH)).filter(|end| is_boundary(*end));
+    let ends = Vec::from_iter(ends);
+    let end = ends[..ends.partition_point(fits)].last().copied().unwrap_or(0);
     if end == value.len() { shown(end) } else { format!("{}… ({length} bytes)", shown(end)) }
 }
 
@@ -189,7 +194,27 @@ pub(crate) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+
+        #[test]
+        fn a_preview_shows_the_longest_beginning_that_fits(
+            text in "[a-z]{0,70}[a-cä€😀(…\"\n]{0,40}",
+            rest in prop::collection::vec(any::<u8>(), 1..20),
+        ) {
+            let value = [text.as_bytes(), &rest].concat();
+            let ends = (0..=value.len()).filter(|end| value.get(*end).is_none_or(|it| it & 0xc0 != 0x80));
+            let mut beginnings = ends.rev().map(|end| escape::field(&value[..end], &["(", "…"]));
+            let longest = beginnings.find(|it| it.chars().count() <= PREVIEW_WIDTH).unwrap_or_default();
+            let shown = preview(&value);
+            let cut = format!("… ({} bytes)", value.len());
+            prop_assert_eq!(shown.strip_suffix(&cut).unwrap_or(&shown), longest);
+        }
+    }
 
     #[test]
     fn a_preview_is_cut_between_characters_and_counts_escapes() {
