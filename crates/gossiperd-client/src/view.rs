@@ -104,14 +104,19 @@ pub struct View {
 impl View {
     /// Begins to follow these patterns. It waits for a node without a time limit.
     pub fn open(client: &Target, patterns: Vec<String>, options: Options) -> Result<Self, Failure> {
-        let (remote, (sender, inputs)) = (Remote::for_reads(client)?, mpsc::channel(QUEUE));
+        Ok(Self::open_at(Arc::new(Remote::for_reads(client)?), patterns, options))
+    }
+
+    /// Like [`Self::open`], for one of many views in a row. A new [`Remote`] would read the root certificates again.
+    pub fn open_at(remote: Arc<Remote>, patterns: Vec<String>, options: Options) -> Self {
+        let (sender, inputs) = mpsc::channel(QUEUE);
         let (state, doubt) = (State::new(&options), Arc::new(Notify::new()));
         let heard = doubt.clone();
         let link = tokio::spawn(async move {
             let Err(error) = Link::new(&remote, patterns, options, &sender, &heard).run().await;
             _ = sender.send(Err(error)).await;
         });
-        Ok(Self { state, inputs, link, doubt })
+        Self { state, inputs, link, doubt }
     }
 
     /// Waits for a change. It only fails if trying again can't help. This method is cancel safe.
