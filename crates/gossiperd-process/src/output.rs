@@ -50,6 +50,16 @@ pub fn sync() -> Result<(), Failure> {
     Ok(())
 }
 
+/// If stdout is a file, fails if closing it would. A network file system may report a full disk only then, and the
+/// exit of a process drops that error. Closing a copy of the descriptor has the same effect, and leaves stdout open.
+pub fn check_close() -> Result<(), Failure> {
+    if is(FileType::RegularFile) {
+        let copy = rustix::io::dup(io::stdout()).map_err(|error| failure(error.into()))?;
+        nix::unistd::close(copy).map_err(|error| failure(error.into()))?;
+    }
+    Ok(())
+}
+
 fn is(kind: FileType) -> bool {
     fstat(io::stdout()).is_ok_and(|file| FileType::from_raw_mode(file.st_mode) == kind)
 }

@@ -1,8 +1,9 @@
 //! Ends the process on SIGTERM and SIGINT.
 
 use std::pin::pin;
+use std::sync::{OnceLock, mpsc};
 use std::time::Duration;
-use std::{io, process, thread};
+use std::{fs, io, process, thread};
 
 use tokio::runtime;
 use tokio::signal::unix::{SignalKind, signal};
@@ -34,7 +35,42 @@ pub fn exit_as_usual() -> io::Result<()> {
     if process::id() != 1 {
         return Ok(());
     }
-    on_signal(|signal| process::exit(exit_code(signal)))
+    on_signal(exit_by)
+}
+
+static FAREWELL: OnceLock<fn()> = OnceLock::new();
+
+/// Lets a command that has called [`exit_as_usual`] say something before a signal ends it. Only the first call counts.
+pub fn before_exit(farewell: fn()) -> io::Result<()> {
+    let has_handler = FAREWELL.set(farewell).is_err() || process::id() == 1;
+    if has_handler || ignores_signals() { Ok(()) } else { on_signal(exit_by) }
+}
+
+/// A script's shell lets its background jobs ignore SIGINT, and a handler would undo that. Only Linux tells this to
+/// safe code; see proc_pid_status(5).
+fn ignores_signals() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
+    let is_ignored = |signal: SignalKind| mask & (1 << (signal.as_raw_value() - 1)) != 0;
+    is_ignored(SignalKind::interrupt()) || is_ignored(SignalKind::terminate())
+}
+
+fn exit_by(signal: SignalKind) {
+    if let Some(&farewell) = FAREWELL.get() {
+        // The farewell may block, as in a write to a full pipe.
+        let (sender, has_ended) = mpsc::channel();
+        _ = thread::Builder::new().spawn(move || {
+            farewell();
+            _ = sender.send(());
+        });
+        _ = has_ended.recv_timeout(STOP_TIME_MAX);
+    }
+    // After Ctrl-C, a shell leaves its loop or script only if the signal itself has ended the command.
+    if process::id() != 1 {
+        _ = signal_hook::low_level::emulate_default_handler(signal.as_raw_value());
+    }
+    process::exit(exit_code(signal));
 }
 
 /// The code that a shell reports for a process that this signal has ended.
