@@ -1,6 +1,7 @@
 //! The commands that use a node's HTTP API.
 
 mod applied;
+mod batches;
 mod change;
 mod diff;
 mod edits;
@@ -9,6 +10,7 @@ mod format;
 mod history;
 mod lines;
 mod members;
+mod progress;
 mod publish;
 mod reader;
 mod release;
@@ -17,7 +19,6 @@ mod rollback;
 mod rollout;
 mod state;
 mod subscribe;
-mod together;
 mod transfer;
 mod upload;
 mod watch;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use gossiperd_api::answer::RemovedKeys;
 use gossiperd_api::request::Prefix;
+use gossiperd_api::rollout::command;
 use gossiperd_api::{KeyEntry, PAYLOAD_MAX};
 use gossiperd_client::pages::each_key;
 use gossiperd_client::remote::{Remote, refusal};
@@ -14,9 +15,12 @@ use gossiperd_process::output::print;
 use reqwest::{Method, StatusCode};
 
 use super::applied::{self, Waiter, Written};
+use super::batches::{Job, PARTIAL_ROLLOUT};
 use super::edits::Outdated;
 use super::lines::{byte_order_mark, unreadable};
+use super::progress::{Progress, if_interrupted};
 use super::rollback::Overtaken;
+use super::rollout::connection_flags;
 use super::{confirm, warn_if_isolated, warn_if_pattern, writer};
 use crate::Failure;
 use crate::cli::{ChangeArgs, RemoveArgs, SetArgs};
@@ -112,37 +116,60 @@ async fn remove_prefix(
     args: &RemoveArgs,
     waiter: Option<Waiter>,
 ) -> Result<(), Failure> {
-    let (prefix, reach) = (args.prefix.as_deref().unwrap_or_default(), args.change.reach);
+    let (topic, reach) = (&*args.topic, args.change.reach);
+    let prefix = args.prefix.as_deref().unwrap_or_default();
+    let flags = [vec![format!("--prefix={prefix}")], connection_flags(&args.client)].concat();
+    let advice = format!(
+        "Another run removes the rest, but also any key with this prefix that has been set meanwhile. To list them: {}",
+        command("keys", &[topic], &flags)
+    );
     // Waiting needs the id of each tombstone.
-    if !reach.waits() && waiter.is_none() {
-        let request = node.request(Method::DELETE, &["v1", "topics", &args.topic, "keys"])?;
-        let request = request.query(&Prefix { prefix: prefix.into() });
-        match node.call_patiently(request, REMOVAL_TIME_MAX).await {
-            Ok(RemovedKeys { removed }) => {
-                warn_if_stale(node);
-                return print(removed.to_string());
-            }
-            // Version 0.4 lacks the route.
-            Err(error) if refusal(&error) == Some(StatusCode::METHOD_NOT_ALLOWED) => {}
-            Err(error) => return Err(error),
-        }
+    if !reach.waits()
+        && waiter.is_none()
+        && let Some(removed) = remove_at_node(node, topic, prefix, &advice).await?
+    {
+        warn_if_stale(node);
+        return print(removed.to_string());
     }
-    let mut keys = Vec::new();
+    if_interrupted("interrupted before any key was removed");
+    let (progress, mut keys) = (Progress::new(), Vec::new());
+    let risk = waiter.is_some().then_some(PARTIAL_ROLLOUT);
+    let job = Job { risk, ..Job::new(node, topic, reach, &progress, &advice) };
     let collect = |entry: &KeyEntry| {
+        progress.count_read_keys(keys.len(), &job.place);
         keys.push(entry.key().to_owned());
         Ok(())
     };
-    each_key(node, &args.topic, prefix, collect).await?;
+    each_key(node, topic, prefix, collect).await?;
     applied::check_count(waiter.as_ref(), keys.len())?;
-    let mut written = Vec::new();
-    for (done, key) in keys.iter().enumerate() {
-        let answer = Write::new(&args.topic, key, reach).send(node).await;
-        let reached = answer.and_then(|answer| {
-            written.push(Written::removal(key, &answer));
-            super::check_reach(reach, &answer)
-        });
-        reached.map_err(|error| format!("stopped at {key:?}, after {done} keys: {error}"))?;
-    }
+    let removals = keys.iter().map(|key| Write::new(topic, key, reach)).collect();
+    let written = job.write_all(removals, |_| {}).await?;
+    drop(progress);
     print(keys.len().to_string())?;
     applied::wait(waiter, written).await
+}
+
+/// Lets the node find and remove the keys, and returns their number. Version 0.4 can't do that.
+async fn remove_at_node(
+    node: &Remote,
+    topic: &str,
+    prefix: &str,
+    advice: &str,
+) -> Result<Option<usize>, Failure> {
+    // Only the node's answer has a count.
+    let doubt = "If the node has got the request, some of the keys may be gone";
+    let request = node.request(Method::DELETE, &["v1", "topics", topic, "keys"])?;
+    if_interrupted(format!("interrupted before the node's answer\n{doubt}. {advice}"));
+    let progress = Progress::new();
+    progress.show_text(format!("the node is removing keys in the topic {topic:?}"));
+    let request = request.query(&Prefix { prefix: prefix.into() });
+    let error = match node.call_patiently(request, REMOVAL_TIME_MAX).await {
+        Ok(RemovedKeys { removed }) => return Ok(Some(removed)),
+        Err(error) => error,
+    };
+    match refusal(&error) {
+        Some(StatusCode::METHOD_NOT_ALLOWED) => Ok(None),
+        Some(status) if !status.is_server_error() => Err(error),
+        _ => Err(format!("{error}\n{doubt}. {advice}").into()),
+    }
 }

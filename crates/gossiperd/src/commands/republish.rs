@@ -5,30 +5,29 @@
 //! writing the same value again is enough.
 
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream};
 use gossiperd_api::answer::Topic;
 use gossiperd_api::cluster::Members;
 use gossiperd_client::note;
 use gossiperd_client::pages::each_topic;
 use gossiperd_client::remote::Remote;
-use gossiperd_client::view::{Entry, Options, Progress, Update, View};
+use gossiperd_client::view::{self, Entry, Options, Update, View};
 use gossiperd_client::write::{Condition, Write};
-use gossiperd_process::output::print;
 use reqwest::Method;
 use tokio::time::Instant;
 
+use super::batches::Job;
 use super::format::Format;
-use super::transfer::WRITES_AT_ONCE;
-use super::{check_reach, is_condition_false, warn_if_pattern, writer};
+use super::progress::{Progress, if_interrupted};
+use super::{warn_if_pattern, writer};
 use crate::Failure;
 use crate::cli::RepublishArgs;
 
 /// Agents write these topics themselves. A new copy of a report would make a dead agent look alive.
 const AGENTS_SUFFIXES: [&str; 2] = [".applied", ".alive"];
+
+const ADVICE: &str = "It is safe to run this again";
 
 /// A topic's keys at a node that has caught up.
 struct Keys {
@@ -41,39 +40,44 @@ struct Keys {
 pub(crate) async fn republish(args: RepublishArgs) -> Result<(), Failure> {
     args.topics.iter().for_each(|topic| warn_if_pattern(topic));
     let node = writer(&args.client, args.reach)?;
-    let topics = if args.all { topics_with_keys(&args).await? } else { args.topics.clone() };
+    let reader = Arc::new(Remote::for_reads(&args.client.target())?);
+    let topics = if args.all { topics_with_keys(&reader).await? } else { args.topics.clone() };
     if topics.is_empty() {
         note("no topic has keys");
     }
-    for topic in &topics {
-        let stopped = |error| {
-            format!("stopped at the topic {topic:?}; it is safe to run this again: {error}")
-        };
+    let progress = Progress::new();
+    for (topic, number) in topics.iter().zip(1..) {
+        let place = format!("the topic {topic:?} ({number} of {})", topics.len());
+        if_interrupted(format!("interrupted before {place}\n{ADVICE}"));
+        let stopped = |error| format!("stopped before {place}: {error}\n{ADVICE}");
         require_all_members(&node).await.map_err(stopped)?;
-        let keys = read(&args, topic).await.map_err(stopped)?;
+        let count = |count| progress.count_read_keys(count, &place);
+        let keys = read(reader.clone(), topic, count).await.map_err(stopped)?;
         let skipped = if args.dry_run {
             0
         } else {
-            write(&node, &args, topic, &keys).await.map_err(stopped)?
+            let job = Job::new(&node, topic, args.reach, &progress, ADVICE);
+            write(Job { place, ..job }, &keys).await?
         };
         let (name, values, removals) =
             (Format::of_stdout().name(topic), keys.values.len(), keys.removed.len());
         // A consumer such as `head` must not end the command halfway.
-        _ = print(format!("{name:<20} {values:>7} values {removals:>7} removals"));
+        _ = progress.print(&format!("{name:<20} {values:>7} values {removals:>7} removals"));
         if skipped > 0 {
-            note(&format!(
+            progress.note(&format!(
                 "{skipped} of them have changed or expired meanwhile, and needed no write"
             ));
         }
     }
+    drop(progress);
     if args.dry_run {
         note("dry run: nothing was written");
     }
     Ok(())
 }
 
-async fn topics_with_keys(args: &RepublishArgs) -> Result<Vec<String>, Failure> {
-    let (node, mut names) = (Remote::for_reads(&args.client.target())?, Vec::new());
+async fn topics_with_keys(node: &Remote) -> Result<Vec<String>, Failure> {
+    let mut names = Vec::new();
     let collect = |topic: &Topic| {
         let name = &topic.name;
         // Tombstones are pinned, too.
@@ -83,7 +87,9 @@ async fn topics_with_keys(args: &RepublishArgs) -> Result<Vec<String>, Failure> 
         }
         Ok(())
     };
-    each_topic(&node, collect).await?;
+    each_topic(node, collect).await?;
+    // No URL can carry these names, so they stop the command. That must not keep it from the other topics.
+    names.sort_by_key(|name| matches!(name.as_str(), "." | ".."));
     match node.status().filter(|status| !status.is_caught_up()) {
         Some(status) => Err(not_caught_up(&format!("{} is {status}", node.origin()))),
         None => Ok(names),
@@ -104,13 +110,16 @@ fn not_caught_up(state: &str) -> Failure {
     format!("{state}, so its values may be stale: start the other members, and try again").into()
 }
 
-async fn read(args: &RepublishArgs, topic: &str) -> Result<Keys, Failure> {
-    let patience = args.client.timeout;
+/// `on_key` gets the number of keys so far.
+async fn read(node: Arc<Remote>, topic: &str, on_key: impl Fn(usize)) -> Result<Keys, Failure> {
+    let patience = node.timeout();
     let options =
         Options { has_tombstones: true, first_answer_within: Some(patience), ..Options::default() };
-    let mut view = View::open(&args.client.target(), vec![gossiper_net::literal(topic)], options)?;
-    let mut removed = BTreeSet::new();
+    let mut view = View::open_at(node, vec![gossiper_net::literal(topic)], options);
+    let (mut removed, mut count) = (BTreeSet::new(), 0);
     let take = |update| {
+        on_key(count);
+        count += 1;
         match update {
             Update::Removed(removal) if removal.id.is_some() && !removal.is_expiry() => {
                 removed.insert(removal.key);
@@ -125,7 +134,8 @@ async fn read(args: &RepublishArgs, topic: &str) -> Result<Keys, Failure> {
         }
         Ok(())
     };
-    if view.read_until(Progress::Current, patience, take).await? < Progress::Current {
+    let goal = view::Progress::Current;
+    if view.read_until(goal, patience, take).await? < goal {
         return Err(not_caught_up("the node hasn't caught up"));
     }
     Ok(Keys { values: view.entries().cloned().collect(), removed, read_at: Instant::now() })
@@ -133,38 +143,20 @@ async fn read(args: &RepublishArgs, topic: &str) -> Result<Keys, Failure> {
 
 /// Each write has a condition, so it undoes no change that the node has got since the keys were read. Returns
 /// how many keys have changed like that.
-async fn write(
-    node: &Remote,
-    args: &RepublishArgs,
-    topic: &str,
-    keys: &Keys,
-) -> Result<usize, Failure> {
+async fn write(job: Job<'_>, keys: &Keys) -> Result<usize, Failure> {
     let values = keys.values.iter().map(|entry| Write {
         value: Some(entry.value.clone()),
-        // The TTL ends when it would have ended.
-        lifetime: entry.time_left().map(|left| {
-            let ms = left.saturating_sub(keys.read_at.elapsed()).as_millis();
-            Duration::from_millis(ms.max(1) as u64)
-        }),
+        lifetime: entry.time_left(),
         condition: Some(Condition::Matches(entry.id)),
-        ..Write::new(topic, &entry.key, args.reach)
+        ..Write::new(job.topic, &entry.key, job.reach)
     });
     let removals = keys.removed.iter().map(|key| Write {
         condition: Some(Condition::Absent),
-        ..Write::new(topic, key, args.reach)
+        ..Write::new(job.topic, key, job.reach)
     });
-    let answers = stream::iter(values).map(|it| it.send(node)).buffered(WRITES_AT_ONCE);
-    // Nothing is removed before all values are stored.
-    let mut answers = pin!(
-        answers.chain(stream::iter(removals).map(|it| it.send(node)).buffered(WRITES_AT_ONCE))
-    );
-    let mut skipped = 0;
-    while let Some(answer) = answers.next().await {
-        match answer {
-            Ok(answer) => check_reach(args.reach, &answer)?,
-            Err(error) if is_condition_false(&error) => skipped += 1,
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(skipped)
+    let writes = Vec::from_iter(values.chain(removals));
+    let count = writes.len();
+    // A TTL ends when it would have ended.
+    let job = Job { skips_conflicts: true, ttl_start: Some(keys.read_at), ..job };
+    Ok(count - job.write_all(writes, |_| {}).await?.len())
 }

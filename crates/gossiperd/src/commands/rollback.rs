@@ -5,7 +5,6 @@ use std::error::Error;
 use std::fmt;
 use std::io::{self, IsTerminal as _};
 
-use futures_util::{StreamExt as _, stream};
 use gossiper_net::{ExportEntry, ImportStep};
 use gossiperd_api::Message;
 use gossiperd_api::rollout::change::hash;
@@ -17,10 +16,12 @@ use gossiperd_client::revisions::{each_file, fetch_overview, fetch_revisions};
 use gossiperd_client::write::{Condition, Write};
 use gossiperd_process::output::print;
 
-use super::applied::{self, Waiter, Written};
+use super::applied::{self, Waiter};
+use super::batches::{Job, PARTIAL_ROLLOUT};
+use super::progress::{Progress, if_interrupted};
 use super::rollout::connection_flags;
-use super::transfer::{WRITES_AT_ONCE, describe, fetch};
-use super::{check_reach, together, warn_if_isolated, warn_if_pattern, writer};
+use super::transfer::{describe, fetch};
+use super::{warn_if_isolated, warn_if_pattern, writer};
 use crate::Failure;
 use crate::cli::RollbackArgs;
 
@@ -102,6 +103,7 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     if !args.yes {
         ask(&format!("Return {way}? [y/N]"))?;
     }
+    if_interrupted("interrupted before anything was changed");
     let waiter = Waiter::open(&args.wait, &args.client, topic).await?;
     applied::check_count(waiter.as_ref(), values.len() + removals.len())?;
     let (_, conditions) = read(&node, topic, &overview.revision).await?;
@@ -111,11 +113,11 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     let finish = command("rollback", &[topic], &flags);
     let writes =
         Vec::from_iter(values.iter().chain(&removals).map(|step| write(&args, step, &conditions)));
-    let stopped = |error| format!("stopped: {error}. To finish: {finish}");
-    let written = match together::send(&node, &writes, args.reach).await.map_err(stopped)? {
-        Some(written) => written,
-        None => send_each(&node, &args, writes, &finish).await?,
-    };
+    let (progress, advice) = (Progress::new(), format!("To finish: {finish}"));
+    let risk = format!("{PARTIAL_ROLLOUT}. {advice}");
+    let job = Job { risk: Some(&risk), ..Job::new(&node, topic, args.reach, &progress, &advice) };
+    let written = job.write_all(writes, |_| {}).await?;
+    drop(progress);
     warn_if_isolated(&node);
     note(&format!("returned {way}"));
     applied::wait(waiter, written).await
@@ -147,34 +149,6 @@ fn ask(question: &str) -> Result<(), Failure> {
     }
 }
 
-async fn send_each(
-    node: &Remote,
-    args: &RollbackArgs,
-    writes: Vec<Write<'_>>,
-    finish: &str,
-) -> Result<Vec<Written>, Failure> {
-    let (count, mut written) = (writes.len(), Vec::new());
-    if count > 1 {
-        note(&format!("if this is interrupted, finish it with: {finish}"));
-    }
-    // Nothing is removed before all values are stored.
-    let (values, removals): (Vec<_>, Vec<_>) =
-        writes.into_iter().partition(|it| it.value.is_some());
-    for writes in [values, removals] {
-        let mut answers =
-            stream::iter(writes).map(|it| send(node, args, it)).buffered(WRITES_AT_ONCE);
-        while let Some(answer) = answers.next().await {
-            let done = written.len();
-            written.push(answer.map_err(|error| {
-                format!(
-                    "stopped after at least {done} of {count} changes: {error}. To finish: {finish}"
-                )
-            })?);
-        }
-    }
-    Ok(written)
-}
-
 fn write<'a>(
     args: &'a RollbackArgs,
     step: &'a ImportStep,
@@ -191,11 +165,4 @@ fn write<'a>(
         condition: Some(conditions.get(key).copied().unwrap_or(Condition::Absent)),
         ..Write::new(&args.topic, key, args.reach)
     }
-}
-
-async fn send(node: &Remote, args: &RollbackArgs, write: Write<'_>) -> Result<Written, Failure> {
-    let (key, has_value) = (write.key, write.value.is_some());
-    let answer = write.send(node).await.map_err(|error| format!("{key:?}: {error}"))?;
-    check_reach(args.reach, &answer)?;
-    Ok(if has_value { Written::new(key, &answer) } else { Written::removal(key, &answer) })
 }

@@ -5,7 +5,6 @@ use std::fs::File;
 use std::io::{self, IsTerminal as _, Read};
 use std::path::Path;
 
-use futures_util::{StreamExt as _, stream};
 use gossiper_net::{Export, ExportEntry, ImportOptions, ImportPlan, ImportStep};
 use gossiperd_api::{KeyEntry, Message, PAYLOAD_MAX};
 use gossiperd_client::note;
@@ -13,20 +12,19 @@ use gossiperd_client::pages::each_key;
 use gossiperd_client::remote::Remote;
 use gossiperd_client::write::{Condition, Write};
 use gossiperd_process::output::print;
-use reqwest::Method;
 
 use super::applied::{self, Waiter, Written, repeats};
+use super::batches::{Job, PARTIAL_ROLLOUT};
 use super::edits::Base;
 use super::format::Format;
 use super::history::preview;
-use super::{check_reach, diff, together, warn_if_pattern, writer};
+use super::progress::{Progress, if_interrupted};
+use super::{diff, warn_if_pattern, writer};
 use crate::Failure;
 use crate::cli::{ExportArgs, ImportArgs};
 
 /// An import holds its file in memory a few times.
 pub(super) const FILE_MAX: u64 = 1 << 30;
-/// Writes that are in flight together share a sync of the node's disk.
-pub(super) const WRITES_AT_ONCE: usize = 16;
 
 /// Returns the values, and the keys whose values are damaged. `visit` gets each value's message.
 pub(super) async fn fetch(
@@ -36,7 +34,9 @@ pub(super) async fn fetch(
     mut visit: impl FnMut(&str, &Message),
 ) -> Result<(Export, Vec<String>), Failure> {
     let (mut entries, mut damaged) = (Vec::new(), Vec::new());
+    let (progress, place) = (Progress::new(), format!("the topic {topic:?}"));
     let collect = |entry: &KeyEntry| {
+        progress.count_read_keys(entries.len(), &place);
         match entry {
             KeyEntry::Damaged(it) => damaged.push(it.key.clone()),
             KeyEntry::Value(it) => {
@@ -89,6 +89,7 @@ pub(super) async fn import_keys(
 ) -> Result<(), Failure> {
     warn_if_pattern(&args.topic);
     let node = writer(&args.client, args.reach)?;
+    if_interrupted("interrupted before anything was changed");
     let base = base.as_ref().map(Base::new);
     let waiter = Waiter::open(&args.wait, &args.client, &args.topic).await?;
     // Unchanged keys count, too: otherwise, a second import of a rejected file would succeed.
@@ -114,7 +115,7 @@ pub(super) async fn import_keys(
     applied::check_count(waiter.as_ref(), listed.len() + removed)?;
     let mut writes = Vec::new();
     for step in &plan.steps {
-        let write = write(&node, &args, step).map_err(unchanged)?;
+        let write = write(&args, step).map_err(unchanged)?;
         // The key may also change between the comparison and the write.
         let condition = ids.get(write.key).copied().unwrap_or(Condition::Absent);
         writes.push(Write { condition: base.is_some().then_some(condition), ..write });
@@ -142,57 +143,17 @@ pub(super) async fn import_keys(
     let held_removals = repeats::removals(&node, &args.topic, held_removals).await;
     awaited.extend(held_removals.into_iter().map(|it| (it.key.clone(), it)));
     for step in &retries {
-        let write = write(&node, &args, step).map_err(unchanged)?;
+        let write = write(&args, step).map_err(unchanged)?;
         let condition = Some(ids.get(write.key).copied().unwrap_or(Condition::Absent));
         writes.push(Write { condition, ..write });
     }
     repeats::announce(&repeated, args.dry_run);
-    let mut is_done = args.dry_run;
-    let stopped =
-        |error| format!("stopped; another run makes any changes that are missing: {error}");
-    if !is_done
-        && let Some(written) = together::send(&node, &writes, args.reach).await.map_err(stopped)?
-    {
+    let description = |step: &ImportStep| describe(step, &before, args.diff);
+    if args.dry_run {
+        plan.steps.iter().try_for_each(|step| print(description(step)))?;
+    } else {
+        let written = store(&node, &args, writes, &plan, description).await?;
         awaited.extend(written.into_iter().map(|it| (it.key.clone(), it)));
-        is_done = true;
-    }
-    // Nothing is removed before all values are stored.
-    let steps = plan.steps.iter().map(|it| (it, false)).chain(retries.iter().map(|it| (it, true)));
-    let (sets, removals): (Vec<_>, Vec<_>) =
-        steps.zip(writes).partition(|(_, write)| write.value.is_some());
-    let (node, is_dry_run) = (&node, args.dry_run);
-    let mut answers = stream::iter([sets, removals])
-        .flat_map(|steps| {
-            let answers = stream::iter(steps).map(|(step, write)| async move {
-                let key = write.key;
-                (step, key, if is_done { None } else { Some(write.send(node).await) })
-            });
-            answers.buffered(WRITES_AT_ONCE)
-        })
-        .enumerate();
-    while let Some((done, ((step, is_retry), key, answer))) = answers.next().await {
-        if let Some(answer) = answer {
-            let stopped = |error| {
-                format!(
-                    "stopped at {key:?}, after at least {done} of {} changes; another run makes the rest: {error}",
-                    plan.steps.len() + retries.len()
-                )
-            };
-            let answer = answer.map_err(stopped)?;
-            check_reach(args.reach, &answer).map_err(stopped)?;
-            let written = match step {
-                ImportStep::Remove(_) => Written::removal(key, &answer),
-                _ => Written::new(key, &answer),
-            };
-            awaited.insert(key.to_owned(), written);
-        }
-        // A consumer such as `head` must not end an import halfway.
-        if !is_retry
-            && let Err(error) = print(describe(step, &before, args.diff))
-            && is_dry_run
-        {
-            return Err(error);
-        }
     }
     if file.entries().is_empty() {
         note("the file has no keys; has its export failed?");
@@ -214,11 +175,41 @@ pub(super) async fn import_keys(
         let is_judged = |key: &str| has_waited || !planned.contains(key);
         let values = awaited.values().filter(|it| !it.is_removal && is_judged(&it.key));
         let values = Vec::from_iter(values);
-        let holds = repeats::fetch_holds(node, &args.topic).await;
+        let holds = repeats::fetch_holds(&node, &args.topic).await;
         let held = holds.keys(&values, |key| is_removed(key) && is_judged(key));
         repeats::advise(&held, &values, &args);
     }
     outcome
+}
+
+/// Makes the writes, and prints each step of the plan once it is stored. The other writes repeat held changes.
+async fn store(
+    node: &Remote,
+    args: &ImportArgs,
+    writes: Vec<Write<'_>>,
+    plan: &ImportPlan,
+    description: impl Fn(&ImportStep) -> String,
+) -> Result<Vec<Written>, Failure> {
+    let steps = HashMap::<_, _>::from_iter(plan.steps.iter().map(|step| (key_of(step), step)));
+    let progress = Progress::new();
+    let print_steps = |written: &[Written]| {
+        let steps = written.iter().filter_map(|change| steps.get(&*change.key));
+        let lines = Vec::from_iter(steps.map(|step| description(step)));
+        if !lines.is_empty() {
+            // A consumer such as `head` must not end an import halfway.
+            _ = progress.print(&lines.join("\n"));
+        }
+    };
+    let advice = "It is safe to run the command again: another run makes the rest";
+    let job = Job::new(node, &args.topic, args.reach, &progress, advice);
+    Job { risk: Some(PARTIAL_ROLLOUT), ..job }.write_all(writes, print_steps).await
+}
+
+fn key_of(step: &ImportStep) -> &str {
+    match step {
+        ImportStep::Add(entry) | ImportStep::Change(entry) => &entry.key,
+        ImportStep::Remove(key) => key,
+    }
 }
 
 fn unchanged(error: Failure) -> Failure {
@@ -247,26 +238,14 @@ fn read(path: &Path) -> Result<Export, Failure> {
 }
 
 /// Fails if the API can't take the step.
-fn write<'a>(
-    node: &Remote,
-    args: &'a ImportArgs,
-    step: &'a ImportStep,
-) -> Result<Write<'a>, Failure> {
-    let write = match step {
-        ImportStep::Add(entry) | ImportStep::Change(entry) => {
-            if entry.value.len() > PAYLOAD_MAX {
-                let key = &entry.key;
-                return Err(
-                    format!("the value of {key:?} has more than {PAYLOAD_MAX} bytes").into()
-                );
-            }
-            let (value, lifetime) = (Some(entry.value.to_vec()), entry.lifetime);
-            Write { value, lifetime, ..Write::new(&args.topic, &entry.key, args.reach) }
-        }
-        ImportStep::Remove(key) => Write::new(&args.topic, key, args.reach),
-    };
-    _ = node.request(Method::PUT, &["v1", "topics", write.topic, "keys", write.key])?;
-    Ok(write)
+fn write<'a>(args: &'a ImportArgs, step: &'a ImportStep) -> Result<Write<'a>, Failure> {
+    let write = Write::new(&args.topic, key_of(step), args.reach);
+    let (ImportStep::Add(entry) | ImportStep::Change(entry)) = step else { return Ok(write) };
+    if entry.value.len() > PAYLOAD_MAX {
+        let key = &entry.key;
+        return Err(format!("the value of {key:?} has more than {PAYLOAD_MAX} bytes").into());
+    }
+    Ok(Write { value: Some(entry.value.to_vec()), lifetime: entry.lifetime, ..write })
 }
 
 pub(super) fn describe(

@@ -8,10 +8,10 @@ use std::path::Path;
 use gossiper_net::ExportEntry;
 use gossiperd_agent::check_name;
 use gossiperd_api::PAYLOAD_MAX;
-use gossiperd_client::note;
 use rustix::fs::{Mode, OFlags, open};
 
 use super::format::Format;
+use super::progress::Progress;
 use super::transfer::{FILE_MAX, import_keys};
 use crate::Failure;
 use crate::cli::{ImportArgs, UploadArgs};
@@ -28,7 +28,7 @@ pub(crate) async fn upload(args: UploadArgs) -> Result<(), Failure> {
     let UploadArgs { topic, folder, dry_run, prune, no_repeat, prefix, reach, wait, client } = args;
     let refuse = |error: String| format!("nothing was uploaded: {error}");
     let mut listing = Listing::default();
-    listing.read_folder(&folder, "").map_err(refuse)?;
+    listing.read_folder(&folder, "", &Progress::new()).map_err(refuse)?;
     if listing.files.is_empty() {
         return Err(refuse(format!("{} has no regular files", folder.display())).into());
     }
@@ -67,7 +67,12 @@ fn is_hidden(name: &str) -> bool {
 
 impl Listing {
     /// `within` is the subfolder's own path with a slash, or empty.
-    fn read_folder(&mut self, folder: &Path, within: &str) -> Result<(), String> {
+    fn read_folder(
+        &mut self,
+        folder: &Path,
+        within: &str,
+        progress: &Progress,
+    ) -> Result<(), String> {
         let about = |path: &Path, error: &dyn std::fmt::Display| {
             format!("{}: {error}", Format::Terminal.name(&path.to_string_lossy()))
         };
@@ -87,13 +92,14 @@ impl Listing {
             } else if name.to_str().is_none() {
                 return Err(about(&place, &"a key must be UTF-8, and this name isn't: rename it"));
             } else if kind.is_dir() {
-                self.read_folder(&place, &format!("{path}/"))?;
+                self.read_folder(&place, &format!("{path}/"), progress)?;
                 continue;
             } else {
+                progress.count_read_keys(self.files.len(), "the folder");
                 self.read_file(&place, path).map_err(|error| about(&place, &error))?;
                 continue;
             };
-            note(&format!("skipped {}: {skipped}", Format::Terminal.name(&path)));
+            progress.note(&format!("skipped {}: {skipped}", Format::Terminal.name(&path)));
             self.skipped.insert(path);
         }
         Ok(())

@@ -144,7 +144,6 @@ fn an_import_with_a_flaw_anywhere_writes_nothing() {
     let large = format!(r#"{{"key":"k","payload":"{}"}}"#, "x".repeat((1 << 20) + 1));
     for (last, reason) in [
         (r#"{"key":"k","payload":5}"#, "stdin: line 2"),
-        (r#"{"key":"..","payload":"v"}"#, "URLs can't carry"),
         (&large, "more than 1048576 bytes"),
     ] {
         let output =

@@ -1,6 +1,7 @@
 //! `gossiperd sync` and `--wait-applied`, against real nodes. The rules for single files have unit tests.
 
 mod autoscaling;
+mod batches;
 mod clusters;
 mod holds;
 mod lagging;

@@ -133,14 +133,14 @@ fn a_condition_that_fails_after_a_part_is_stored_is_a_conflict_and_stops_the_res
 }
 
 #[test]
-fn only_an_upload_beyond_the_limits_of_a_batch_is_written_key_by_key() {
+fn only_an_upload_beyond_the_limits_of_a_batch_takes_several_requests() {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
     set(&node, "old", "1");
     assert!(!upload(&cluster, &node, 3, &"a".repeat(1 << 20)).contains("warning"));
     assert!(
         upload(&cluster, &node, 16, &"b".repeat(1 << 20))
-            .contains("16 MiB, so the keys are written one by one")
+            .contains("16 MiB, so the keys are written in several requests")
     );
 }
 

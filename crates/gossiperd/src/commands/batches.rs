@@ -1,0 +1,250 @@
+//! Writes any number of changes of one topic, for `import`, `upload`, `rollback`, `republish`, and `remove --prefix`.
+//!
+//! Changes that fit one batch travel in one batch, so that a cancelled command leaves no mixture of old and new keys.
+//! Other changes travel in smaller batches, one after another. `batches/queue.rs` decides what each request carries.
+
+mod queue;
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use gossiperd_api::Code;
+use gossiperd_api::answer::Batch;
+use gossiperd_api::changes::{BATCH_BYTES_MAX, BATCH_LINES_MAX};
+use gossiperd_api::request::Publishing;
+use gossiperd_api::rollout::report::Stamp;
+use gossiperd_client::remote::{Remote, code, idempotency_key, refusal};
+use gossiperd_client::write::Write;
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Method, StatusCode};
+use tokio::time::Instant;
+
+use self::queue::{Part, Queue, line};
+use super::applied::Written;
+use super::progress::{Progress, if_interrupted};
+use super::{REACH_TIME, check_reach};
+use crate::Failure;
+use crate::cli::ReachArgs;
+
+/// A batch may wait [`REACH_TIME`] once more for each part of this size, which allows for 50 kbit/s between the nodes.
+const BYTES_PER_REACH_TIME: usize = 32 << 10;
+/// A node also gives a request's body this long to arrive.
+const REACH_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// What a command's writes have in common, and what its user is told about them.
+pub(super) struct Job<'a> {
+    pub(super) node: &'a Remote,
+    pub(super) topic: &'a str,
+    pub(super) reach: ReachArgs,
+    pub(super) progress: &'a Progress,
+    /// Names the topic in messages, as in `the topic "flags" (2 of 7)`.
+    pub(super) place: String,
+    /// The sentence that says whether it is safe to run the command again after it has stopped.
+    pub(super) advice: &'a str,
+    /// If the changes need several requests, a warning says what an interruption would cause.
+    pub(super) risk: Option<&'a str>,
+    /// Whether a change whose condition doesn't hold is left out. Otherwise, such a change stops the job.
+    pub(super) skips_conflicts: bool,
+    /// The moment from which the TTLs count. Without one, each TTL starts with its write.
+    pub(super) ttl_start: Option<Instant>,
+}
+
+impl<'a> Job<'a> {
+    pub(super) fn new(
+        node: &'a Remote,
+        topic: &'a str,
+        reach: ReachArgs,
+        progress: &'a Progress,
+        advice: &'a str,
+    ) -> Self {
+        let place = format!("the topic {topic:?}");
+        let (risk, skips_conflicts, ttl_start) = (None, false, None);
+        Self { node, topic, reach, progress, place, advice, risk, skips_conflicts, ttl_start }
+    }
+
+    /// Stores all values in their order, and then all removals. No two writes may have the same key.
+    ///
+    /// `on_stored` gets the changes of each request as soon as they have their reach. The result has all of them, so
+    /// it lacks only the skipped conflicts. An error says how far the job has come.
+    pub(super) async fn write_all(
+        &self,
+        writes: Vec<Write<'_>>,
+        mut on_stored: impl FnMut(&[Written]),
+    ) -> Result<Vec<Written>, Failure> {
+        // A batch with a conflict may have stored a part, which only this key tells from the changes of others. A node
+        // compares it for each of the topic's keys separately, so it fits any division of the changes.
+        let needs_key = self.skips_conflicts || self.node.has_several_nodes();
+        let request_key = needs_key.then(idempotency_key).transpose()?;
+        let (total, Self { place, advice, .. }) = (writes.len(), self);
+        let (queue, risk) = (Queue::new(writes), self.risk);
+        let mut run = Run { job: self, queue, request_key, risk, written: Vec::new(), skipped: 0 };
+        let extent = |done| format!("in {place} after at least {done} of {total} changes");
+        while !run.queue.is_empty() {
+            let (done, known) = (run.done(), run.written.len());
+            if_interrupted(format!("interrupted {}\n{advice}", extent(done)));
+            self.progress.show(format!("{done} of {total} changes in {place}"), done, total);
+            let outcome = run.send_next().await;
+            if run.written.len() > known {
+                on_stored(&run.written[known..]);
+            }
+            outcome
+                .map_err(|error| format!("stopped {}: {error}\n{advice}", extent(run.done())))?;
+        }
+        if_interrupted(format!("interrupted after all {total} changes in {place} were stored"));
+        Ok(run.written)
+    }
+
+    /// How long the node may wait for other nodes to store a batch, if its default is too short. Waiting longer is
+    /// useless while too few members are up.
+    fn reach_time(&self, bytes: usize) -> Option<Duration> {
+        let wanted = self.reach.nodes.max(self.reach.zones.map(usize::from))?;
+        let are_up = self.node.status().is_none_or(|status| status.members_up >= wanted as u64);
+        let parts = (bytes / BYTES_PER_REACH_TIME) as u32;
+        (are_up && parts > 0).then(|| REACH_TIME_MAX.min(REACH_TIME * (1 + parts)))
+    }
+}
+
+/// The state of [`Job::write_all`].
+struct Run<'a> {
+    job: &'a Job<'a>,
+    queue: Queue<'a>,
+    /// The idempotency key.
+    request_key: Option<String>,
+    /// The job's risk, until the user has been warned.
+    risk: Option<&'a str>,
+    written: Vec<Written>,
+    skipped: usize,
+}
+
+impl<'a> Run<'a> {
+    fn done(&self) -> usize {
+        self.written.len() + self.skipped
+    }
+
+    async fn send_next(&mut self) -> Result<(), Failure> {
+        let age = self.job.ttl_start.map(|start| start.elapsed()).unwrap_or_default();
+        let part = self.queue.next_part(age);
+        if self.queue.is_divided() {
+            self.warn(&format!(
+                "a request has at most {BATCH_LINES_MAX} changes and {} MiB, so the keys are written in several requests",
+                BATCH_BYTES_MAX >> 20
+            ));
+        }
+        match part {
+            Part::Batch { count, body } => self.send_batch(count, body).await,
+            Part::Singles(writes) => self.send_singles(writes).await,
+        }
+    }
+
+    /// If smaller requests can succeed where this one has failed, the changes stay in the queue.
+    async fn send_batch(&mut self, count: usize, body: Vec<u8>) -> Result<(), Failure> {
+        let bytes = body.len();
+        let error = match self.post(count, body).await {
+            Ok(answer) => {
+                let ids = answer.ids.clone();
+                check_reach(self.job.reach, answer)?;
+                for (write, id) in self.queue.on_batch_stored(count).into_iter().zip(ids) {
+                    self.written.push(written(write.key, write.value.is_none(), id));
+                }
+                return Ok(());
+            }
+            Err(error) => error,
+        };
+        match refusal(&error) {
+            // Releases up to 0.6.0 have the path, but not the method.
+            Some(StatusCode::METHOD_NOT_ALLOWED) => {
+                self.warn(&format!(
+                    "{} is too old to take several changes at once, so the keys are written one by one",
+                    self.job.node.origin()
+                ));
+                self.queue.limit_bytes(0);
+            }
+            // A proxy has a size limit, or the link is too slow. Both answers come before any change.
+            Some(StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_TIMEOUT) => {
+                self.warn(&format!(
+                    "the request with all changes is too large ({error}), so the keys are written in several requests"
+                ));
+                self.queue.limit_bytes(bytes / 2);
+            }
+            _ if self.may_skip(&error) => self.queue.on_conflict(count),
+            _ => return Err(error),
+        }
+        Ok(())
+    }
+
+    async fn send_singles(&mut self, writes: Vec<Write<'a>>) -> Result<(), Failure> {
+        let changes = Vec::from_iter(writes.iter().map(|write| (write.key, write.value.is_none())));
+        let answers = join_all(writes.into_iter().map(|write| self.send_single(write))).await;
+        let skipped_before = self.skipped;
+        for ((key, is_removal), answer) in changes.into_iter().zip(answers) {
+            match answer {
+                Ok(id) => self.written.push(written(key, is_removal, id)),
+                Err(error) if self.may_skip(&error) => self.skipped += 1,
+                Err(error) => return Err(format!("the key {key:?}: {error}").into()),
+            }
+        }
+        if self.skipped == skipped_before {
+            self.queue.on_no_conflict();
+        }
+        Ok(())
+    }
+
+    /// Returns the change's id.
+    async fn send_single(&self, write: Write<'_>) -> Result<String, Failure> {
+        let Job { node, topic, reach, .. } = *self.job;
+        // No URL can carry a key such as `..`.
+        let fits_url =
+            node.request(Method::PUT, &["v1", "topics", topic, "keys", write.key]).is_ok();
+        let answer = if fits_url {
+            // A given key rules out the nodes of version 0.4, which a condition does anyway.
+            let idempotency_key = self.request_key.as_deref().filter(|_| write.condition.is_some());
+            Batch::from(&Write { idempotency_key, ..write }.send(node).await?)
+        } else {
+            self.post(1, line(&write, write.lifetime)).await?
+        };
+        let id = answer.ids[0].clone();
+        check_reach(reach, answer)?;
+        Ok(id)
+    }
+
+    /// The answer has an id for each of the `count` lines.
+    async fn post(&self, count: usize, body: Vec<u8>) -> Result<Batch, Failure> {
+        let Job { node, topic, reach, .. } = *self.job;
+        let timeout = self.job.reach_time(body.len()).map(|time| format!("{}s", time.as_secs()));
+        let mut request = node
+            .request(Method::POST, &["v1", "topics", topic, "keys"])?
+            .query(&Publishing { timeout, ..gossiperd_api::Reach::from(reach).query()? })
+            .header(CONTENT_TYPE, "application/x-ndjson")
+            .body(body);
+        if let Some(key) = &self.request_key {
+            request = request.header("idempotency-key", key);
+        }
+        let answer: Batch = node.call(request).await?;
+        if answer.ids.len() != count {
+            let (origin, ids) = (node.origin(), answer.ids.len());
+            return Err(format!("{origin} has answered {count} changes with {ids} ids").into());
+        }
+        Ok(answer)
+    }
+
+    /// After a part of a batch is stored, a false condition has the status 409. Releases up to 0.6.0 send no codes.
+    fn may_skip(&self, error: &Failure) -> bool {
+        let is_conflict = code(error) == Some(Code::ConditionFailed)
+            || refusal(error) == Some(StatusCode::PRECONDITION_FAILED);
+        self.job.skips_conflicts && is_conflict
+    }
+
+    fn warn(&mut self, division: &str) {
+        if let Some(risk) = self.risk.take() {
+            let warning = format!("warning: {division}. If this command is interrupted, {risk}");
+            self.job.progress.note(&warning);
+        }
+    }
+}
+
+fn written(key: &str, is_removal: bool, id: String) -> Written {
+    Written { key: key.into(), stamp: Stamp { id: Some(id), version: None }, is_removal }
+}
+
+/// The usual [`Job::risk`].
+pub(super) const PARTIAL_ROLLOUT: &str = "agents can apply a part of the changes";
