@@ -37,10 +37,12 @@ pub(crate) async fn get(GetArgs { key: args, json }: GetArgs) -> Result<(), Fail
             Ok(text) => ("payload", text.into()),
             Err(_) => ("payload_base64", BASE64_STANDARD.encode(&value)),
         };
-        return print(Format::of_stdout().object_with(&object, name, payload)?);
+        print(Format::of_stdout().object_with(&object, name, payload)?)?;
+        return output::check_close();
     }
     if Format::of_stdout() == Format::Pipe {
-        return output::write(&value);
+        output::write(&value)?;
+        return output::check_close();
     }
     let shown = escape::lines(&value);
     print(shown.strip_suffix('\n').unwrap_or(&shown))?;

@@ -11,7 +11,7 @@ use gossiperd_client::note;
 use gossiperd_client::pages::each_key;
 use gossiperd_client::remote::Remote;
 use gossiperd_client::write::{Condition, Write};
-use gossiperd_process::output::print;
+use gossiperd_process::output::{check_close, print};
 
 use super::applied::{self, Waiter, Written, repeats};
 use super::batches::{Job, PARTIAL_ROLLOUT};
@@ -67,7 +67,8 @@ pub(crate) async fn export(args: ExportArgs) -> Result<(), Failure> {
         gossiperd_client::notes::status("there are no such keys, so the export is empty");
     }
     let format = Format::of_stdout();
-    export.entries().iter().try_for_each(|entry| print(format.json(&entry.to_string())))
+    export.entries().iter().try_for_each(|entry| print(format.json(&entry.to_string())))?;
+    check_close()
 }
 
 /// `gossiperd import`.

@@ -5,6 +5,7 @@ use std::process::{Command, Output};
 use serde_json::Value;
 
 use super::scripts::stderr;
+use crate::skip;
 use crate::support::{Cluster, GOSSIPERD, Node, run};
 
 /// A node, and commands for it.
@@ -142,10 +143,9 @@ fn an_import_with_a_flaw_anywhere_writes_nothing() {
     let shell = Shell::new();
     shell.ok("set t kept v");
     let large = format!(r#"{{"key":"k","payload":"{}"}}"#, "x".repeat((1 << 20) + 1));
-    for (last, reason) in [
-        (r#"{"key":"k","payload":5}"#, "stdin: line 2"),
-        (&large, "more than 1048576 bytes"),
-    ] {
+    for (last, reason) in
+        [(r#"{"key":"k","payload":5}"#, "stdin: line 2"), (&large, "more than 1048576 bytes")]
+    {
         let output =
             shell.run("import t --prune", format!("{{\"key\":\"a\",\"value\":\"v\"}}\n{last}"));
         assert!(
@@ -156,6 +156,54 @@ fn an_import_with_a_flaw_anywhere_writes_nothing() {
     }
     assert_eq!(shell.code("import t --prune"), 1);
     assert_eq!(shell.ok("keys t"), "kept=v");
+}
+
+#[test]
+fn an_import_accepts_and_refuses_the_same_files_as_the_clients() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/import-cases.json");
+    let cases: Value = std::fs::read_to_string(path).unwrap().parse().unwrap();
+    let shell = Shell::new();
+    for text in cases["valid"].as_array().unwrap().iter().map(|it| it.as_str().unwrap()) {
+        let utf16 = |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect();
+        for file in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+            assert_eq!(shell.with("import t --dry-run", file), "+ a: ü}\n+ b: \"\\xff\" (TTL 5ms)");
+        }
+    }
+    for (line, problem) in cases["invalid"].as_object().unwrap() {
+        let output =
+            shell.run("import t", format!("{{\"key\":\"a\",\"payload\":\"1\"}}\r\n{line}"));
+        let error = stderr(&output);
+        assert_eq!(output.status.code(), Some(1), "{line}");
+        // The command has words of its own for some problems.
+        let words = match problem.as_str().unwrap() {
+            "twice" => &["already in line 1", "duplicate field"][..],
+            "unknown field" => &["unknown field", "no value, but the field"],
+            "either" => &["either", "duplicate field"],
+            "1024" => &["1,024"],
+            "surrogate" => &["surrogate", "hex escape"],
+            problem => &[problem],
+        };
+        let has_problem = words.iter().any(|words| error.contains(words));
+        assert!(error.contains("line 2") && has_problem, "{line}: {error}");
+    }
+    assert_eq!(shell.ok("keys t"), "");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs strace")]
+fn a_file_that_fails_when_it_is_closed_fails_the_command() {
+    let Some(strace) = skip::find_program(&["strace"]) else { return };
+    let shell = Shell::new();
+    shell.ok("set t k v");
+    let path = shell.cluster.path("output");
+    for (arguments, code) in [("export t", 1), ("get t k", 3), ("get t k --json", 3)] {
+        let mut command = Command::new(&strace);
+        command.args(["-fo/dev/null", "-P", &path, "-einject=close:error=EIO", GOSSIPERD]);
+        command.args(arguments.split(' ')).env("GOSSIPERD_URL", shell.node.api.url());
+        let output = command.stdout(std::fs::File::create(&path).unwrap()).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(stderr(&output).contains("can't write to stdout: Input/output"), "{output:?}");
+    }
 }
 
 #[test]
