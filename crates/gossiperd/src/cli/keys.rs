@@ -209,6 +209,13 @@ pub(crate) struct ImportArgs {
 }
 
 #[derive(Args, Debug)]
+#[command(after_help = "\
+Republishing discards newer values. After a restore from a backup, agents and views may hold the only copies of the \
+changes that were made since the backup, such as a kill switch. This command replaces those copies with the cluster's \
+older values, and brings back the keys that were removed since the backup.
+
+To keep the newer values, first copy an agent's folder or a view's cache file, and write its values to the cluster with \
+`upload` or `import`. The manual has the steps under \"Restore the whole cluster\".")]
 pub(crate) struct RepublishArgs {
     /// The topics
     #[arg(value_name = "TOPIC", required_unless_present = "all")]
