@@ -251,10 +251,12 @@ mod tests {
     #[test]
     fn the_work_grows_with_the_conflicts_and_ends_near_one_request_for_each_key() {
         let keys = keys(4_000);
-        for (distance, requests_max) in [(4_000, 60), (500, 400), (50, 2_000), (1, 4_010)] {
+        for distance in [4_000, 500, 50, 1] {
             let conflicts = keys.iter().rev().step_by(distance).map(String::as_str).collect();
             let writes = keys.iter().map(|key| write(key, None)).collect();
             let Outcome { requests, lines, .. } = run(writes, usize::MAX, &conflicts);
+            // A conflict costs a few batches for each of the eight sizes, and two groups of single writes.
+            let requests_max = (64 * conflicts.len()).min(keys.len() + 8);
             assert!(requests <= requests_max, "{distance}: {requests} requests");
             assert!(lines <= 5 * keys.len(), "{distance}: {lines} lines");
         }

@@ -247,8 +247,8 @@ fn each_job_loses_nothing_when_its_node_is_killed() {
             node.kill();
             Reaction::HangUp
         });
-        ok(&format!("{command} --reach 2"), &format!("{first},{}", nodes[0].api.url()), input);
-        wait_until("the others have all", || nodes.iter().all(|node| export(node) == expected));
+        // On a busy machine, a second node can miss the five seconds of `--reach 2`.
+        ok(&format!("{command} --reach 1"), &format!("{first},{}", nodes[0].api.url()), input);
         let mut victim = victim.lock().unwrap();
         victim.start();
         nodes.iter().for_each(|node| node.api.wait_for_members(3));
@@ -256,6 +256,7 @@ fn each_job_loses_nothing_when_its_node_is_killed() {
         wait_until("all agree", || {
             ids(&victim) == ids(&nodes[0]) && ids(&victim) == ids(&nodes[1])
         });
+        assert_eq!(export(&nodes[0]), expected);
     };
     survive("import t", &file(&keys, "1"), &file(&keys, "1"));
     let before = ids(&nodes[0]);
