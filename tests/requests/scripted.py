@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import re
 import socket
 import threading
 from contextlib import suppress
@@ -91,6 +92,9 @@ class Handler(StreamRequestHandler):
                 write(head + body[: len(body) // 2] if body else head[:20])
                 if failure == "stalls":
                     server.ended.wait()
+            case ["cuts"]:
+                head, body = self.ask()
+                write(re.sub(rb"(?i)content-length: \d+\r\n", b"", head) + body[: len(body) // 2])
             case ["trickles"]:
                 head, body = self.ask()
                 write(head)

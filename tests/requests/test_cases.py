@@ -52,6 +52,8 @@ def cases(client):
             # A stream has no half, and the size of a write only matters for its time limit.
             if is_stream and failure in ("breaks", "stalls", "trickles"):
                 continue
+            if failure == "cuts" and operation not in ("keys", "set", "publish", "prefix"):
+                continue
             if expected == "-" or (operation == "large" and not re.search(TIMED, failure)):
                 continue
             yield Case(failure, operation, "two", expected)
@@ -68,6 +70,8 @@ def cases(client):
         yield Case("works slowly", "prefix", setup, "same")
     # Behind a load balancer, a healthy node may answer the probes for a frozen one.
     yield Case("hangs", "set", "two", "next")
+    if client != "command":
+        yield Case("hangs", "large", "once", "next")
 
 
 def check(client, node, case, timeout):
@@ -121,3 +125,16 @@ def test_a_client_follows_the_contract(name, clients, cluster):
     with ThreadPoolExecutor(16) as pool:
         problems = [it for it in pool.map(problem, cases(name)) if it]
     assert not problems, "\n".join(problems)
+
+
+@pytest.mark.parametrize("name", ["command", "python", "javascript"])
+def test_a_page_at_one_url_never_leads_to_a_second_removal(name, clients, cluster):
+    node = cluster.node("--in-memory")
+    http.put(f"{node.url}/v1/topics/t/keys/p%2Fold", content="old").raise_for_status()
+
+    def is_write(line):
+        return not line.startswith(("GET", "HEAD"))
+
+    with Scripted(node, is_write, "page 405") as first, Scripted(node, is_write, "loses") as second:
+        ok, text = clients[name](Job("prefix", [first.url, second.url], "t", NO_TIMEOUT))
+    assert (ok, DOUBT in text, first.sends, second.sends) == (False, True, 1, 1), text

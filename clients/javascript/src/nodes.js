@@ -25,6 +25,9 @@ const LAST_LOOK = 500;
 const OPENINGS_MAX = 32;
 // A turn ends after this time, so that a hung node behind a load balancer can't take all turns.
 const OPENING_TURN = 1000;
+// A large write's first attempt gets this many further timeouts, and each retry twice as many.
+// Behind a load balancer, a healthy node may answer the probes for a frozen one.
+const FIRST_PARTS_MAX = 3;
 export const NOT_IMPLEMENTED = 501;
 const MEMBERS = { path: "/v1/members", field: "members" };
 
@@ -46,7 +49,9 @@ const MEMBERS = { path: "/v1/members", field: "members" };
  * @property {AbortSignal} [signal]
  * @property {boolean} [retry]
  * @property {number} [retryFor]
- * @property {number} [timeout] A limit for one attempt, if it is below the client's.
+ * @property {number} [timeout] A limit for the whole of one attempt, if it is below the client's
+ *   limit for silence.
+ * @property {number} [partsMax] For how many parts of a large body the attempt gets another timeout.
  * @property {import("./encoding.js").Query} [optional] More of the query. If a node of version 0.4
  *   refuses it, the request is sent without it.
  * @property {string} [needs] The request only goes to a node that has shown this feature.
@@ -63,6 +68,8 @@ class TooOldError extends UnavailableError {}
 const fromOldNodes = new WeakSet();
 /** The errors of writes that a node may have carried out. @type {WeakSet<any>} */
 const maybeApplied = new WeakSet();
+/** The errors of attempts whose large body may only need more time. @type {WeakSet<any>} */
+const cutShort = new WeakSet();
 
 export class Nodes {
   /** The features in each node's last answer. @type {Map<string, string[]>} */
@@ -271,6 +278,7 @@ export class Nodes {
     const [untrusted, tooOld, tried] = [new Set(), new Set(), new Set()];
     /** @type {unknown} */
     let page;
+    let partsMax = request.retry === false ? Infinity : FIRST_PARTS_MAX;
     // A node that has answered a write has the last word on it.
     let mayAskAgain = (request.method ?? "GET") === "GET";
     /** Leaves an isolated node, and returns whether to repeat the request. */
@@ -294,7 +302,7 @@ export class Nodes {
           if (this.#shouldLeave(this.current, request)) await this.leave(this.current);
           url = this.current;
           tried.add(url);
-          return this.send(url, request);
+          return this.send(url, { ...request, partsMax });
         });
         if (await movesOn(url)) continue;
         return answer;
@@ -314,6 +322,10 @@ export class Nodes {
         }
         if (request.retry === false || !url) throw error;
         if (maybeApplied.has(error) && !mayRepeat(request)) throw error;
+        if (cutShort.has(error)) {
+          partsMax *= 2;
+          continue;
+        }
         if (hasTriedAll && page) throw page;
         if (isUntrusted(error)) untrusted.add(url);
         if ((hasTriedAll && performance.now() >= end) || untrusted.size === this.count) throw error;
@@ -408,7 +420,8 @@ export class Nodes {
   async #sendOnce(url, request) {
     const { path, method = "GET", query = {}, body, headers, expects, wait = 0 } = request;
     const timeout = Math.min(this.timeout, request.timeout ?? Infinity);
-    const vigil = new Vigil(timeout, body, request.workMax ?? 0);
+    const vigil = new Vigil(timeout, body, request.partsMax ?? 0, request.workMax ?? 0);
+    const silence = timeout < this.timeout ? undefined : vigil.silence;
     // A proxy that compresses a stream can hold events back. Browsers drop this header.
     const encoding = expects === EVENTS ? { "accept-encoding": "identity" } : undefined;
     /** @type {Response | undefined} */
@@ -434,10 +447,11 @@ export class Nodes {
       return this.#read(url, request, response, vigil);
     };
     try {
-      return await this.attempt(url, timeout + wait, request.signal, exchange, 0, vigil.silence);
+      return await this.attempt(url, timeout + wait, request.signal, exchange, 0, silence);
     } catch (error) {
       const isWrite = wasSent && method !== "GET" && error instanceof GossiperError;
       if (isWrite && mayHaveApplied(error, response)) maybeApplied.add(error);
+      if (isWrite && vigil.needsMoreTime && !response) cutShort.add(error);
       throw error;
     }
   }
@@ -477,7 +491,8 @@ export class Nodes {
     if (expects === JSON_TYPE) {
       body = parse(body);
       // Without a length, only its syntax shows that an answer has broken off.
-      if (body === undefined) throw new UnavailableError("the answer isn't valid JSON");
+      if (body === undefined)
+        throw new UnavailableError("the answer has broken off, or isn't valid JSON");
       if (field && (body?.[field] ?? null) === null) throw page();
     }
     this.#observe(url, headers);
@@ -487,7 +502,7 @@ export class Nodes {
   }
 
   /**
-   * The probe succeeds with any answer other than a proxy's error.
+   * The probe succeeds with any answer, even a proxy's error.
    * @param {string} url @returns {import("./vigil.js").Probe}
    */
   #probeOf(url) {
@@ -497,7 +512,7 @@ export class Nodes {
         const init = { signal, headers, redirect: "manual", cache: "no-store" };
         const response = await this.#fetch(url + MEMBERS.path, /** @type {RequestInit} */ (init));
         await response.arrayBuffer();
-        return featuresOf(response.headers).length > 0 || response.status < 500;
+        return true;
       } catch {
         return false;
       }

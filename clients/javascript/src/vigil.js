@@ -19,16 +19,21 @@ const PROBE_TIMEOUTS_MAX = 4;
  * progress of an upload hides in buffers, so during a long request, an answered probe also counts.
  */
 export class Vigil {
+  /** The node has answered probes until `partsMax` ended the attempt. */
+  needsMoreTime = false;
+  #isCapped;
   #timeout;
   #parts;
   #extension;
   #heardAt = performance.now();
   #grace = 0;
 
-  /** @param {number} timeout @param {any} body @param {number} workMax */
-  constructor(timeout, body, workMax) {
+  /** @param {number} timeout @param {any} body @param {number} partsMax @param {number} workMax */
+  constructor(timeout, body, partsMax, workMax) {
     this.#timeout = timeout;
-    this.#parts = Math.floor(sizeOf(body) / BYTES_PER_TIMEOUT);
+    const parts = Math.floor(sizeOf(body) / BYTES_PER_TIMEOUT);
+    this.#parts = Math.min(parts, partsMax);
+    this.#isCapped = this.#parts < parts;
     this.#extension = (this.#parts && this.#parts * timeout) + workMax;
   }
 
@@ -96,6 +101,7 @@ export class Vigil {
       if (await answers(node, this.#timeout / 4, signal)) this.#hear();
       round.abort();
     }
+    this.needsMoreTime = this.#isCapped && !signal.aborted;
   }
 }
 

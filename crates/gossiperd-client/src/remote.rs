@@ -25,7 +25,7 @@ pub use self::answer::Answer;
 use self::answer::Expected;
 use self::credentials::Token;
 use self::errors::{Misses, cause};
-pub use self::errors::{code, may_be_rotating, may_pass, not_a_node, refusal};
+pub use self::errors::{code, keep_doubt, may_be_rotating, may_pass, not_a_node, refusal};
 use self::failover::Choice;
 use self::node::Node;
 use self::search::Search;
@@ -58,16 +58,24 @@ struct Call {
     expected: Expected,
     /// How long the node may work on the request, provided that it answers probes meanwhile.
     work_max: Duration,
+    /// A node changes nothing for it, even if its method is that of a write.
+    is_harmless: bool,
 }
 
 impl Call {
     fn new(request: RequestBuilder, expected: Expected) -> Result<Self, Failure> {
         let request = request.build().map_err(|error| cause(&error))?;
-        Ok(Self { request, expected, work_max: Duration::ZERO })
+        let is_harmless = request.method().is_safe();
+        Ok(Self { request, expected, work_max: Duration::ZERO, is_harmless })
     }
 
     fn is_write(&self) -> bool {
         !self.request.method().is_safe()
+    }
+
+    /// Whether it may be sent again although a node may have carried it out.
+    fn may_repeat(&self) -> bool {
+        self.is_harmless || self.request.headers().contains_key("idempotency-key")
     }
 }
 
@@ -164,6 +172,15 @@ impl Remote {
         work_max: Duration,
     ) -> Result<T, Failure> {
         let call = Call { work_max, ..Call::new(request, Expected::json::<T>())? };
+        self.exchange(&call, None).await?.json()
+    }
+
+    /// Like [`Self::call`], for a write that changes nothing, such as an empty batch.
+    pub async fn call_harmless<T: DeserializeOwned>(
+        &self,
+        request: RequestBuilder,
+    ) -> Result<T, Failure> {
+        let call = Call { is_harmless: true, ..Call::new(request, Expected::json::<T>())? };
         self.exchange(&call, None).await?.json()
     }
 

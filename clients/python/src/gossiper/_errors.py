@@ -12,7 +12,9 @@ class GossiperError(Exception):
     _is_page = False
     # The attempt that has failed was a write, and a node may have carried it out.
     _may_have_applied = False
-    # That holds for any attempt of the caller's write.
+    # The attempt has ended although its large body may only need more time.
+    _needs_more_time = False
+    # Some attempt of the caller's write may have been applied.
     _is_in_doubt = False
 
     def __str__(self) -> str:

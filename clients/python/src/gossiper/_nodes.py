@@ -41,6 +41,9 @@ PAUSE_MIN, PAUSE_MAX = 0.05, 2.0
 LAST_LOOK = 0.5
 # A turn ends after these seconds, so that a hung node behind a load balancer can't take all turns.
 OPENING_TURN = 1.0
+# A large write's first attempt gets this many further timeouts, and each retry twice as many.
+# Behind a load balancer, a healthy node may answer the probes for a frozen one.
+FIRST_PARTS_MAX = 3
 NOT_IMPLEMENTED = 501
 
 
@@ -66,7 +69,9 @@ class Request:
     check: Callable[[httpx.Response], None] = lambda _: None
     """Raises `UnavailableError` if another node may have a better answer."""
     timeout: float = math.inf
-    """A limit for one attempt, if it is below the client's."""
+    """A limit for the whole of one attempt, if it is below the client's limit for silence."""
+    parts_max: float = 0
+    """For how many parts of a large body the attempt gets another timeout."""
     optional: dict[str, Any] = field(default_factory=dict)
     """More of the query. If a node of version 0.4 refuses it, the request is sent without it."""
     needs: str | None = None
@@ -351,7 +356,8 @@ class Nodes:
         )
 
         timeout = min(self.timeout, request.timeout)
-        vigil = Vigil(timeout, len(request.body or b""), request.work_max)
+        vigil = Vigil(timeout, len(request.body or b""), request.parts_max, request.work_max)
+        silence = (lambda: math.inf) if request.timeout < self.timeout else vigil.silence
         response: httpx.Response | None = None
 
         async def exchange() -> httpx.Response:
@@ -368,9 +374,10 @@ class Nodes:
             return response
 
         try:
-            response = await self.attempt(url, timeout + request.wait, exchange, 0, vigil.silence)
+            response = await self.attempt(url, timeout + request.wait, exchange, 0, silence)
         except GossiperError as error:
             error._may_have_applied = request.method != "GET" and may_have_applied(error, response)
+            error._needs_more_time = vigil.needs_more_time and response is None
             raise
         if request.may_move and url in self._isolated and not pool.is_closed:
             self._search(pool, url)
@@ -396,15 +403,15 @@ class Nodes:
         raise error
 
     async def _answers(self, pool: Pool, url: str) -> bool:
-        """Whether a probe gets an answer other than a proxy's error. It has no time limit."""
+        """Whether a probe is answered, even by a proxy's error. It has no time limit."""
         try:
-            response = await pool.http[url].get(
+            await pool.http[url].get(
                 url + MEMBERS.path, headers=self._routes.headers, auth=self._routes.logins[url]
             )
         except (httpx.RequestError, OSError, RuntimeError):
             # A client that was closed meanwhile raises `RuntimeError`.
             return False
-        return bool(features_of(response)) or not response.is_server_error
+        return True
 
     async def request(
         self, request: Request, *, retry: bool = True, retry_for: float | None = None
@@ -430,6 +437,7 @@ class Nodes:
         untrusted, too_old = set(), set()
         tried: set[str] = set()
         page: GossiperError | None = None
+        request = replace(request, parts_max=FIRST_PARTS_MAX if retry else math.inf)
         # A node that has answered a write has the last word on it.
         may_repeat = request.method == "GET"
 
@@ -478,6 +486,9 @@ class Nodes:
                             continue
                     if not retry or (error._may_have_applied and not request.may_repeat):
                         raise
+                    if error._needs_more_time:
+                        request.parts_max *= 2
+                        continue
                     if has_tried_all and page:
                         raise page from None
                     if (has_tried_all and time.monotonic() >= end) or len(untrusted) == self.count:
@@ -512,8 +523,12 @@ def _fits(request: Request, response: httpx.Response) -> bool:
     kind = response.headers.get("content-type", "")
     if not (response.is_success and kind.startswith(request.expects)):
         return False
-    if not request.answer_has or features_of(response):
+    has_length = "content-length" in response.headers
+    if not request.answer_has or (has_length and features_of(response)):
         return True
-    with suppress(ValueError):
-        return isinstance(answer := response.json(), dict) and request.answer_has in answer
-    return False
+    try:
+        answer = response.json()
+    except ValueError:
+        # If a proxy ends a body by closing the connection, only the syntax shows that it is cut.
+        raise UnavailableError("the answer has broken off, or isn't valid JSON") from None
+    return isinstance(answer, dict) and request.answer_has in answer

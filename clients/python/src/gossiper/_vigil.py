@@ -27,8 +27,12 @@ class Vigil:
     long request, an answered probe also counts.
     """
 
-    def __init__(self, timeout: float, size: int, work_max: float) -> None:
-        self._timeout, self._parts = timeout, size // BYTES_PER_TIMEOUT
+    def __init__(self, timeout: float, size: int, parts_max: float, work_max: float) -> None:
+        parts = size // BYTES_PER_TIMEOUT
+        self._timeout, self._parts = timeout, min(parts, parts_max)
+        self._is_capped = self._parts < parts
+        self.needs_more_time = False
+        """The node has answered probes until `parts_max` ended the attempt."""
         self._extension = (self._parts and self._parts * timeout) + work_max
         self._hear()
 
@@ -81,6 +85,7 @@ class Vigil:
             finally:
                 await asyncio.gather(*map(cancel, checks))
             self._hear()
+        self.needs_more_time = self._is_capped
 
 
 async def _until_answers(probe: Probe, pause: float) -> None:

@@ -1,9 +1,9 @@
 //! What a URL has answered, and whether that is a node's answer.
 
 use gossiperd_api::ErrorBody;
-use reqwest::header::{CONTENT_TYPE, HeaderMap};
+use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
 use reqwest::{Response, StatusCode, Url};
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::{has_features, not_a_node};
 use crate::Failure;
@@ -70,6 +70,13 @@ impl Answer {
                     || (self.has_type("application/json") && self.body.is_empty())
             }
         }
+    }
+
+    /// If a proxy ends a body by closing the connection, only the syntax shows that the body is incomplete.
+    pub(super) fn is_cut(&self, expected: Expected) -> bool {
+        matches!(expected, Expected::Json(_))
+            && !self.headers.contains_key(CONTENT_LENGTH)
+            && serde_json::from_slice::<IgnoredAny>(&self.body).is_err_and(|error| error.is_eof())
     }
 
     pub(super) fn error_body(&self) -> Option<ErrorBody> {

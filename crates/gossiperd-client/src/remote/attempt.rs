@@ -41,9 +41,9 @@ impl Remote {
         }
         if !answer.status.is_success() {
             // The status is enough if the reason breaks off.
-            _ = self.read_body(&mut answer).await;
+            _ = self.read_body(&mut answer, call).await;
         } else if !has_features(&answer.headers) {
-            self.read_body(&mut answer).await?;
+            self.read_body(&mut answer, call).await?;
         }
         answer.is_page = !answer.is_from_node(call.expected);
         if !is_passing(answer.status) {
@@ -59,12 +59,12 @@ impl Remote {
     /// Like [`Self::attempt`], with the whole body.
     pub(super) async fn attempt_whole(&self, node: usize, call: &Call) -> Result<Answer, Miss> {
         let mut answer = self.attempt(node, call).await?;
-        self.read_body(&mut answer).await?;
+        self.read_body(&mut answer, call).await?;
         Ok(answer)
     }
 
     /// Reads the rest of an answer, unless it is a stream. That can take any time, as long as it makes progress.
-    pub(super) async fn read_body(&self, answer: &mut Answer) -> Result<(), Miss> {
+    pub(super) async fn read_body(&self, answer: &mut Answer, call: &Call) -> Result<(), Miss> {
         if answer.is_stream() {
             return Ok(());
         }
@@ -75,6 +75,9 @@ impl Remote {
                 Ok(Ok(Some(chunk))) => {
                     answer.body.extend_from_slice(&chunk);
                     continue;
+                }
+                Ok(Ok(None)) if answer.is_cut(call.expected) => {
+                    format!("the answer of {} broke off", route())
                 }
                 Ok(Ok(None)) => return Ok(()),
                 Ok(Err(error)) => format!("the answer of {} broke off: {}", route(), cause(&error)),
@@ -151,14 +154,14 @@ impl Remote {
         }
     }
 
-    /// Sends a probe after each `pause`, until one gets an answer other than a proxy's error.
+    /// Sends a probe after each `pause`, until one is answered. A proxy's error counts, too: a load balancer sends no
+    /// new requests to a node that is leaving.
     async fn until_answers(&self, node: usize, pause: Duration) {
         loop {
             sleep(pause).await;
             let probe = self.probe().and_then(|probe| self.address(node, &probe, &[])).ok();
             if let Some(probe) = probe
-                && let Ok(response) = self.nodes[node].client().execute(probe).await
-                && (has_features(response.headers()) || !response.status().is_server_error())
+                && self.nodes[node].client().execute(probe).await.is_ok()
             {
                 return;
             }

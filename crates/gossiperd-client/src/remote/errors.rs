@@ -12,6 +12,8 @@ use reqwest::{StatusCode, Url};
 use super::{Answer, Call, Remote};
 use crate::Failure;
 
+const DOUBT: &str = "The request may still take effect";
+
 /// An answer that isn't a node's success.
 #[derive(Debug)]
 pub(super) struct Refused {
@@ -54,6 +56,12 @@ pub fn may_pass(error: &Failure) -> bool {
     })
 }
 
+/// Returns the `last` error of a write that a caller has retried, with the doubt of an `earlier` error.
+pub fn keep_doubt(earlier: &Failure, last: Failure) -> Failure {
+    let has_doubt = |error: &Failure| error.to_string().ends_with(DOUBT);
+    if has_doubt(earlier) && !has_doubt(&last) { format!("{last}. {DOUBT}").into() } else { last }
+}
+
 /// Whether the status says "not now", or "not here". Another node would only replicate a write back to a full one.
 pub(super) fn is_passing(status: StatusCode) -> bool {
     (status.is_server_error() && status != StatusCode::INSUFFICIENT_STORAGE)
@@ -80,7 +88,8 @@ impl Miss {
 /// The failed attempts of one call, which become one error.
 #[derive(Default)]
 pub(super) struct Misses {
-    is_write: bool,
+    is_harmless: bool,
+    may_repeat: bool,
     errors: Vec<Failure>,
     /// An attempt of this write may have been applied. No later attempt can disprove that.
     is_in_doubt: bool,
@@ -88,11 +97,11 @@ pub(super) struct Misses {
 
 impl Misses {
     pub(super) fn new(call: &Call) -> Self {
-        Self { is_write: call.is_write(), ..Self::default() }
+        Self { is_harmless: call.is_harmless, may_repeat: call.may_repeat(), ..Self::default() }
     }
 
     pub(super) fn push(&mut self, miss: Miss) {
-        self.is_in_doubt |= self.is_write && miss.may_have_applied;
+        self.is_in_doubt |= !self.is_harmless && miss.may_have_applied;
         self.errors.push(miss.error);
     }
 
@@ -101,8 +110,9 @@ impl Misses {
         self.errors.extend(probes.errors);
     }
 
-    pub(super) fn is_in_doubt(&self) -> bool {
-        self.is_in_doubt
+    /// Whether another attempt could apply the write a second time.
+    pub(super) fn forbid_retry(&self) -> bool {
+        self.is_in_doubt && !self.may_repeat
     }
 
     pub(super) fn forget_reasons(&mut self) {
@@ -113,6 +123,10 @@ impl Misses {
     ///
     /// If a URL has shown a page, callers get that page's status. For example, a proxy's 413 asks for a smaller batch.
     pub(super) fn into_error(mut self) -> Failure {
+        // After a status such as 405, a caller would try the write in another way.
+        if self.forbid_retry() {
+            return self.words(None).into();
+        }
         let is_only = self.errors.len() == 1;
         let is_decisive =
             |error: &Failure| refusal(error).is_some() && (is_only || !may_pass(error));
@@ -139,7 +153,7 @@ impl Misses {
             [reason] => (reason.clone(), ". "),
             _ => (format!("no node could answer:\n  {}", reasons.join("\n  ")), "\n"),
         };
-        if self.is_in_doubt { text + separator + "The request may still take effect" } else { text }
+        if self.is_in_doubt { text + separator + DOUBT } else { text }
     }
 }
 

@@ -147,7 +147,7 @@ impl Remote {
         let mut left = self.order();
         loop {
             let mut answer = self.race(&mut left, call, enough, rank_of, misses).await?;
-            match self.read_body(&mut answer).await {
+            match self.read_body(&mut answer, call).await {
                 Ok(()) if answer.is_page => {
                     self.abandon();
                     return Some(answer);
@@ -174,9 +174,8 @@ impl Remote {
     ) -> Result<Option<Answer>, Failure> {
         // A write that an isolated node has answered is never sent again, so only the next one moves.
         self.leave_if_isolated().await;
-        let may_repeat = call.request.headers().contains_key("idempotency-key");
         let mut left = self.order();
-        while !left.is_empty() && (may_repeat || !misses.is_in_doubt()) {
+        while !left.is_empty() && !misses.forbid_retry() {
             let node = if self.has_several_nodes() || feature.is_some() {
                 let Some((node, headers)) = self.alive(&mut left, misses).await? else { break };
                 left.retain(|other| *other != node);

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use gossiperd_api::Reach;
 use gossiperd_api::answer::{Batch, Sent};
-use gossiperd_client::remote::{Remote, idempotency_key, may_be_rotating, may_pass, refusal};
+use gossiperd_client::remote::{
+    Remote, idempotency_key, keep_doubt, may_be_rotating, may_pass, refusal,
+};
 use gossiperd_client::{RETRY_PAUSE, note};
 use reqwest::header::HeaderValue;
 use reqwest::{Method, RequestBuilder, StatusCode};
@@ -89,11 +91,8 @@ impl Publisher<'_> {
     /// Tries an empty batch. Version 0.2 has no batches, and ignores idempotency keys. A proxy that
     /// was set up for it may also refuse the route.
     async fn has_batches(&self) -> Result<bool, Failure> {
-        let mut request = self.request("batch")?.header("content-length", "0");
-        if self.node.has_several_nodes() {
-            request = request.header("idempotency-key", idempotency_key()?);
-        }
-        let Err(error) = self.node.call::<Batch>(request).await else { return Ok(true) };
+        let request = self.request("batch")?.header("content-length", "0");
+        let Err(error) = self.node.call_harmless::<Batch>(request).await else { return Ok(true) };
         match refusal(&error) {
             // With a key, there is nothing to fall back on, and the reason matters.
             Some(StatusCode::FORBIDDEN) if self.key.is_none() => Ok(false),
@@ -121,7 +120,7 @@ impl Publisher<'_> {
 
     /// Retries a request with an idempotency key until it works. Without a key, it only outlasts a token's rotation.
     async fn retry<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, Failure> {
-        let mut failing_since = None;
+        let mut failing: Option<(Instant, Failure)> = None;
         loop {
             let attempt = request.try_clone().ok_or("the request is invalid")?;
             let error = match self.node.call(attempt).await {
@@ -129,14 +128,18 @@ impl Publisher<'_> {
                 Err(error) => error,
             };
             let is_final = !may_pass(&error) || (self.key.is_none() && !may_be_rotating(&error));
-            if is_final || failing_since.is_some_and(|since: Instant| since.elapsed() > RETRY_TIME)
-            {
+            let (since, error) = match failing {
+                Some((since, earlier)) => (since, keep_doubt(&earlier, error)),
+                None if is_final => return Err(error),
+                None => {
+                    note(&format!("trying again for {} seconds: {error}", RETRY_TIME.as_secs()));
+                    (Instant::now(), error)
+                }
+            };
+            if is_final || since.elapsed() > RETRY_TIME {
                 return Err(error);
             }
-            if failing_since.is_none() {
-                note(&format!("trying again for {} seconds: {error}", RETRY_TIME.as_secs()));
-                failing_since = Some(Instant::now());
-            }
+            failing = Some((since, error));
             sleep(RETRY_PAUSE).await;
         }
     }
