@@ -25,7 +25,9 @@ pub use self::answer::Answer;
 use self::answer::Expected;
 use self::credentials::Token;
 use self::errors::{Misses, cause};
-pub use self::errors::{code, keep_doubt, may_be_rotating, may_pass, not_a_node, refusal};
+pub use self::errors::{
+    code, is_in_doubt, keep_doubt, may_be_rotating, may_pass, not_a_node, refusal,
+};
 use self::failover::Choice;
 use self::node::Node;
 use self::search::Search;

@@ -56,10 +56,18 @@ pub fn may_pass(error: &Failure) -> bool {
     })
 }
 
+/// Whether some attempt of the write that has failed with this error may have been applied.
+pub fn is_in_doubt(error: &Failure) -> bool {
+    error.to_string().ends_with(DOUBT)
+}
+
 /// Returns the `last` error of a write that a caller has retried, with the doubt of an `earlier` error.
 pub fn keep_doubt(earlier: &Failure, last: Failure) -> Failure {
-    let has_doubt = |error: &Failure| error.to_string().ends_with(DOUBT);
-    if has_doubt(earlier) && !has_doubt(&last) { format!("{last}. {DOUBT}").into() } else { last }
+    if is_in_doubt(earlier) && !is_in_doubt(&last) {
+        format!("{last}. {DOUBT}").into()
+    } else {
+        last
+    }
 }
 
 /// Whether the status says "not now", or "not here". Another node would only replicate a write back to a full one.
@@ -121,15 +129,17 @@ impl Misses {
 
     /// Returns one error for all attempts.
     ///
-    /// If a URL has shown a page, callers get that page's status. For example, a proxy's 413 asks for a smaller batch.
+    /// Callers get the status of a page, or of a 408. For example, a proxy's 413 asks for a smaller batch.
     pub(super) fn into_error(mut self) -> Failure {
         // After a status such as 405, a caller would try the write in another way.
         if self.forbid_retry() {
             return self.words(None).into();
         }
         let is_only = self.errors.len() == 1;
-        let is_decisive =
-            |error: &Failure| refusal(error).is_some() && (is_only || !may_pass(error));
+        let is_decisive = |error: &Failure| {
+            refusal(error)
+                .is_some_and(|it| is_only || it == StatusCode::REQUEST_TIMEOUT || !may_pass(error))
+        };
         match self.errors.iter().position(is_decisive) {
             Some(index) => {
                 let refused = self.errors.remove(index).downcast().expect("it has a status");

@@ -5,15 +5,17 @@
 
 mod queue;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use gossiperd_api::Code;
 use gossiperd_api::answer::Batch;
 use gossiperd_api::changes::{BATCH_BYTES_MAX, BATCH_LINES_MAX};
+use gossiperd_api::cluster::Members;
 use gossiperd_api::request::Publishing;
 use gossiperd_api::rollout::report::Stamp;
-use gossiperd_client::remote::{Remote, code, idempotency_key, refusal};
+use gossiperd_client::remote::{Remote, code, idempotency_key, is_in_doubt, may_pass, refusal};
 use gossiperd_client::write::Write;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, StatusCode};
@@ -43,6 +45,9 @@ pub(super) struct Job<'a> {
     pub(super) advice: &'a str,
     /// If the changes need several requests, a warning says what an interruption would cause.
     pub(super) risk: Option<&'a str>,
+    /// The changes belong together, as the files of an upload do. If they fit one batch, only a refusal of its size
+    /// divides them.
+    pub(super) is_one_revision: bool,
     /// Whether a change whose condition doesn't hold is left out. Otherwise, such a change stops the job.
     pub(super) skips_conflicts: bool,
     /// The moment from which the TTLs count. Without one, each TTL starts with its write.
@@ -58,8 +63,18 @@ impl<'a> Job<'a> {
         advice: &'a str,
     ) -> Self {
         let place = format!("the topic {topic:?}");
-        let (risk, skips_conflicts, ttl_start) = (None, false, None);
-        Self { node, topic, reach, progress, place, advice, risk, skips_conflicts, ttl_start }
+        Self {
+            node,
+            topic,
+            reach,
+            progress,
+            place,
+            advice,
+            risk: None,
+            is_one_revision: true,
+            skips_conflicts: false,
+            ttl_start: None,
+        }
     }
 
     /// Stores all values in their order, and then all removals. No two writes may have the same key.
@@ -71,13 +86,21 @@ impl<'a> Job<'a> {
         writes: Vec<Write<'_>>,
         mut on_stored: impl FnMut(&[Written]),
     ) -> Result<Vec<Written>, Failure> {
-        // A batch with a conflict may have stored a part, which only this key tells from the changes of others. A node
-        // compares it for each of the topic's keys separately, so it fits any division of the changes.
-        let needs_key = self.skips_conflicts || self.node.has_several_nodes();
-        let request_key = needs_key.then(idempotency_key).transpose()?;
         let (total, Self { place, advice, .. }) = (writes.len(), self);
-        let (queue, risk) = (Queue::new(writes), self.risk);
-        let mut run = Run { job: self, queue, request_key, risk, written: Vec::new(), skipped: 0 };
+        let mut run = Run {
+            job: self,
+            queue: Queue::new(writes),
+            request_key: idempotency_key()?,
+            is_in_doubt: false,
+            can_reach: total <= 1 || self.can_reach().await,
+            risk: self.risk,
+            written: Vec::new(),
+            skipped: 0,
+        };
+        // A mistake in `--reach` or `--zones` then costs only one change.
+        if !run.can_reach && run.may_divide() {
+            run.queue.try_one_change();
+        }
         let extent = |done| format!("in {place} after at least {done} of {total} changes");
         while !run.queue.is_empty() {
             let (done, known) = (run.done(), run.written.len());
@@ -94,13 +117,18 @@ impl<'a> Job<'a> {
         Ok(run.written)
     }
 
-    /// How long the node may wait for other nodes to store a batch, if its default is too short. Waiting longer is
-    /// useless while too few members are up.
-    fn reach_time(&self, bytes: usize) -> Option<Duration> {
-        let wanted = self.reach.nodes.max(self.reach.zones.map(usize::from))?;
-        let are_up = self.node.status().is_none_or(|status| status.members_up >= wanted as u64);
-        let parts = (bytes / BYTES_PER_REACH_TIME) as u32;
-        (are_up && parts > 0).then(|| REACH_TIME_MAX.min(REACH_TIME * (1 + parts)))
+    /// Whether enough nodes and zones are up for the job's reach. If the node doesn't tell, the first write will.
+    async fn can_reach(&self) -> bool {
+        let ReachArgs { nodes, zones } = self.reach;
+        let Some(zones) = zones else {
+            return self.node.status().is_none_or(|it| it.members_up >= nodes.unwrap_or(0) as u64);
+        };
+        let list =
+            async { self.node.call(self.node.request(Method::GET, &["v1", "members"])?).await };
+        let Ok::<_, Failure>(Members { mut members, .. }) = list.await else { return true };
+        members.retain(|member| member.connected);
+        let zones_up = BTreeSet::from_iter(members.iter().filter_map(|it| it.zone.as_ref()));
+        members.len() >= nodes.unwrap_or(0) && zones_up.len() >= zones.get()
     }
 }
 
@@ -108,8 +136,13 @@ impl<'a> Job<'a> {
 struct Run<'a> {
     job: &'a Job<'a>,
     queue: Queue<'a>,
-    /// The idempotency key.
-    request_key: Option<String>,
+    /// The idempotency key. A node compares it for each of the topic's keys separately, so it fits any division of the
+    /// changes. It also tells the stored part of a batch with a conflict from the changes of others.
+    request_key: String,
+    /// A batch has failed after a node may have stored it.
+    is_in_doubt: bool,
+    /// See [`Job::can_reach`].
+    can_reach: bool,
     /// The job's risk, until the user has been warned.
     risk: Option<&'a str>,
     written: Vec<Written>,
@@ -119,6 +152,21 @@ struct Run<'a> {
 impl<'a> Run<'a> {
     fn done(&self) -> usize {
         self.written.len() + self.skipped
+    }
+
+    fn may_divide(&self) -> bool {
+        !self.job.is_one_revision || self.queue.is_divided()
+    }
+
+    /// How long the node may wait for other nodes to store a batch, if its default is too short. Waiting longer is
+    /// useless while too few members are up.
+    fn reach_time(&self, bytes: usize) -> Option<Duration> {
+        let Job { node, reach, .. } = self.job;
+        let wanted = reach.nodes.max(reach.zones.map(usize::from))?;
+        let are_up =
+            self.can_reach && node.status().is_none_or(|it| it.members_up >= wanted as u64);
+        let parts = (bytes / BYTES_PER_REACH_TIME) as u32;
+        (are_up && parts > 0).then(|| REACH_TIME_MAX.min(REACH_TIME * (1 + parts)))
     }
 
     async fn send_next(&mut self) -> Result<(), Failure> {
@@ -142,7 +190,8 @@ impl<'a> Run<'a> {
         let error = match self.post(count, body).await {
             Ok(answer) => {
                 let ids = answer.ids.clone();
-                check_reach(self.job.reach, answer)?;
+                check_reach(self.job.reach, answer)
+                    .map_err(|error| format!("the next {count} changes are {error}"))?;
                 for (write, id) in self.queue.on_batch_stored(count).into_iter().zip(ids) {
                     self.written.push(written(write.key, write.value.is_none(), id));
                 }
@@ -150,7 +199,12 @@ impl<'a> Run<'a> {
             }
             Err(error) => error,
         };
-        match refusal(&error) {
+        self.is_in_doubt |= is_in_doubt(&error);
+        let status = refusal(&error);
+        if !is_in_doubt(&error) && status != Some(StatusCode::CONFLICT) {
+            self.queue.on_nothing_stored();
+        }
+        match status {
             // Releases up to 0.6.0 have the path, but not the method.
             Some(StatusCode::METHOD_NOT_ALLOWED) => {
                 self.warn(&format!(
@@ -167,6 +221,11 @@ impl<'a> Run<'a> {
                 self.queue.limit_bytes(bytes / 2);
             }
             _ if self.may_skip(&error) => self.queue.on_conflict(count),
+            // A proxy that hangs up on large bodies looks like an outage. If a single change gets through, it was none.
+            _ if may_pass(&error) && self.may_divide() => {
+                self.queue.limit_bytes(bytes / 2);
+                self.queue.try_one_change();
+            }
             _ => return Err(error),
         }
         Ok(())
@@ -184,6 +243,7 @@ impl<'a> Run<'a> {
             }
         }
         if self.skipped == skipped_before {
+            self.can_reach = true;
             self.queue.on_no_conflict();
         }
         Ok(())
@@ -196,8 +256,10 @@ impl<'a> Run<'a> {
         let fits_url =
             node.request(Method::PUT, &["v1", "topics", topic, "keys", write.key]).is_ok();
         let answer = if fits_url {
-            // A given key rules out the nodes of version 0.4, which a condition does anyway.
-            let idempotency_key = self.request_key.as_deref().filter(|_| write.condition.is_some());
+            // A given key rules out the nodes of version 0.4, so only the writes that need it get it.
+            let needs_key =
+                self.is_in_doubt || (self.job.skips_conflicts && write.condition.is_some());
+            let idempotency_key = needs_key.then_some(&*self.request_key);
             Batch::from(&Write { idempotency_key, ..write }.send(node).await?)
         } else {
             self.post(1, line(&write, write.lifetime)).await?
@@ -210,14 +272,14 @@ impl<'a> Run<'a> {
     /// The answer has an id for each of the `count` lines.
     async fn post(&self, count: usize, body: Vec<u8>) -> Result<Batch, Failure> {
         let Job { node, topic, reach, .. } = *self.job;
-        let timeout = self.job.reach_time(body.len()).map(|time| format!("{}s", time.as_secs()));
+        let timeout = self.reach_time(body.len()).map(|time| format!("{}s", time.as_secs()));
         let mut request = node
             .request(Method::POST, &["v1", "topics", topic, "keys"])?
             .query(&Publishing { timeout, ..gossiperd_api::Reach::from(reach).query()? })
             .header(CONTENT_TYPE, "application/x-ndjson")
             .body(body);
-        if let Some(key) = &self.request_key {
-            request = request.header("idempotency-key", key);
+        if node.has_several_nodes() || self.may_divide() {
+            request = request.header("idempotency-key", &self.request_key);
         }
         let answer: Batch = node.call(request).await?;
         if answer.ids.len() != count {

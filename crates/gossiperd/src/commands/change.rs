@@ -134,7 +134,8 @@ async fn remove_prefix(
     if_interrupted("interrupted before any key was removed");
     let (progress, mut keys) = (Progress::new(), Vec::new());
     let risk = waiter.is_some().then_some(PARTIAL_ROLLOUT);
-    let job = Job { risk, ..Job::new(node, topic, reach, &progress, &advice) };
+    let job =
+        Job { risk, is_one_revision: false, ..Job::new(node, topic, reach, &progress, &advice) };
     let collect = |entry: &KeyEntry| {
         progress.count_read_keys(keys.len(), &job.place);
         keys.push(entry.key().to_owned());

@@ -157,6 +157,7 @@ async fn write(job: Job<'_>, keys: &Keys) -> Result<usize, Failure> {
     let writes = Vec::from_iter(values.chain(removals));
     let count = writes.len();
     // A TTL ends when it would have ended.
-    let job = Job { skips_conflicts: true, ttl_start: Some(keys.read_at), ..job };
+    let job =
+        Job { is_one_revision: false, skips_conflicts: true, ttl_start: Some(keys.read_at), ..job };
     Ok(count - job.write_all(writes, |_| {}).await?.len())
 }

@@ -29,11 +29,14 @@ pub(super) enum Part<'a> {
 /// conflicts thus needs few requests, and a job full of conflicts needs about one request for each key.
 pub(super) struct Queue<'a> {
     writes: VecDeque<Write<'a>>,
-    /// This many of the first writes have been in a request. Their TTLs are final, because a node refuses a retry
-    /// that differs from the first attempt.
-    sent: usize,
+    /// The job's age when each of the first writes was first sent. Their TTLs count from then, because a node refuses a
+    /// retry that differs from the first attempt.
+    sent_at: VecDeque<Duration>,
+    /// How many of those writes had been sent before the present batch.
+    sent_before: usize,
     /// Never grows. It exceeds [`PART_BYTES_MAX`] only while one batch may still carry the whole job.
     bytes_max: usize,
+    /// With 0, the next change travels alone.
     count_max: usize,
 }
 
@@ -42,7 +45,14 @@ impl<'a> Queue<'a> {
         writes.sort_by_key(|write| write.value.is_none());
         let may_fit = writes.len() <= BATCH_LINES_MAX;
         let bytes_max = if may_fit { BATCH_BYTES_MAX } else { PART_BYTES_MAX };
-        Self { writes: writes.into(), sent: 0, bytes_max, count_max: BATCH_LINES_MAX }
+        let sent_at = VecDeque::new();
+        Self {
+            writes: writes.into(),
+            sent_at,
+            sent_before: 0,
+            bytes_max,
+            count_max: BATCH_LINES_MAX,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -57,7 +67,7 @@ impl<'a> Queue<'a> {
     /// The queue must not be empty. `age` is the part of each TTL that has passed by now.
     pub(super) fn next_part(&mut self, age: Duration) -> Part<'a> {
         let (mut count, mut body) = self.fill_batch(age);
-        if !self.is_divided() && count < self.writes.len() {
+        if !self.is_divided() && self.count_max > 0 && count < self.writes.len() {
             self.limit_bytes(PART_BYTES_MAX);
             (count, body) = self.fill_batch(age);
         }
@@ -67,7 +77,7 @@ impl<'a> Queue<'a> {
             return Part::Batch { count, body };
         }
         let is_value = self.writes[0].value.is_some();
-        let next = self.writes.iter().take(SINGLES_AT_ONCE);
+        let next = self.writes.iter().take(if self.count_max == 0 { 1 } else { SINGLES_AT_ONCE });
         let count = next.take_while(|write| write.value.is_some() == is_value).count();
         self.mark_sent(count, age);
         Part::Singles(self.take(count))
@@ -80,13 +90,26 @@ impl<'a> Queue<'a> {
     }
 
     pub(super) fn on_no_conflict(&mut self) {
-        self.count_max = (2 * self.count_max).clamp(2 * SINGLES_AT_ONCE, BATCH_LINES_MAX);
+        self.count_max = match self.count_max {
+            0 => BATCH_LINES_MAX,
+            count => (2 * count).clamp(2 * SINGLES_AT_ONCE, BATCH_LINES_MAX),
+        };
     }
 
     /// One of the conditions in a batch of `count` changes doesn't hold.
     pub(super) fn on_conflict(&mut self, count: usize) {
         self.limit_bytes(PART_BYTES_MAX);
         self.count_max = if count / 2 > SINGLES_AT_ONCE { count / 2 } else { 1 };
+    }
+
+    /// No node has stored any change of the last batch, so the TTLs of its new changes go on counting down.
+    pub(super) fn on_nothing_stored(&mut self) {
+        self.sent_at.truncate(self.sent_before);
+    }
+
+    /// The next change travels alone, to find out whether the job can go on.
+    pub(super) fn try_one_change(&mut self) {
+        self.count_max = 0;
     }
 
     /// No further batch is larger than this.
@@ -109,20 +132,22 @@ impl<'a> Queue<'a> {
     }
 
     fn ttl(&self, index: usize, age: Duration) -> Option<Duration> {
-        let age = if index < self.sent { Duration::ZERO } else { age };
+        let age = self.sent_at.get(index).copied().unwrap_or(age);
         let left = self.writes[index].lifetime?.saturating_sub(age);
         Some(Duration::from_millis(millis(left).max(1)))
     }
 
     fn mark_sent(&mut self, count: usize, age: Duration) {
-        for index in self.sent..count {
-            self.writes[index].lifetime = self.ttl(index, age);
-        }
-        self.sent = self.sent.max(count);
+        self.sent_before = self.sent_at.len();
+        self.sent_at.resize(count.max(self.sent_before), age);
     }
 
+    /// The changes must have been marked as sent.
     fn take(&mut self, count: usize) -> Vec<Write<'a>> {
-        self.sent -= count;
+        for index in 0..count {
+            self.writes[index].lifetime = self.ttl(index, Duration::ZERO);
+        }
+        self.sent_at.drain(..count);
         self.writes.drain(..count).collect()
     }
 }
@@ -192,6 +217,8 @@ mod tests {
                     outcome.requests += 1;
                     outcome.lines += count;
                     if body.len() > size_limit {
+                        first_ttls.retain(|_, ttl| *ttl != HOUR - age);
+                        queue.on_nothing_stored();
                         queue.limit_bytes(body.len() / 2);
                     } else if lines.iter().any(|line| conflicts.contains(&*line.key)) {
                         queue.on_conflict(count);

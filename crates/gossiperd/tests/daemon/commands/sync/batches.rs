@@ -165,6 +165,39 @@ fn each_job_passes_an_old_node_a_size_limit_and_a_slow_link_with_any_key() {
 }
 
 #[test]
+fn long_jobs_pass_proxies_that_hang_up_or_time_out_on_large_bodies() {
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    let limited = |reaction: fn() -> Reaction| {
+        proxy(&node.api, move |post| match post.body.len() > SIZE_LIMIT {
+            true => reaction(),
+            false => Reaction::Forward,
+        })
+    };
+    let slow = || limited(|| Reaction::Refuse(408));
+    for url in [limited(|| Reaction::HangUp), format!("{},{}", slow(), slow())] {
+        ok("import t", &node.api.url(), &file(&numbered("k", 200), "1"));
+        let before = ids(&node);
+        assert_eq!(ok("republish t", &url, "").1, "");
+        assert!(are_all_new(&before, &ids(&node)));
+        assert_eq!(ok("remove t --prefix k --reach 1", &url, "").0, "200\n");
+        assert_eq!(export(&node), "");
+    }
+}
+
+#[test]
+fn a_reach_that_the_cluster_lacks_costs_one_removal() {
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    ok("import t", &node.api.url(), &file(&numbered("k", 100), "1"));
+    for (flag, left) in [("--reach 2", 99), ("--zones 2", 98)] {
+        let output = attempt(&format!("remove t --prefix k {flag}"), &node.api.url(), "");
+        assert!(stderr(&output).contains("stored, but not"), "{output:?}");
+        assert_eq!(ids(&node).len(), left);
+    }
+}
+
+#[test]
 fn a_lone_key_that_no_url_can_carry_stops_no_job() {
     let cluster = Cluster::new();
     let node = cluster.node_in_memory("a", &[]);
@@ -301,7 +334,7 @@ fn a_job_that_is_cut_short_says_how_far_it_has_come_and_can_run_again() {
         assert_eq!(output.status.signal(), Some(signal.as_raw()), "{output:?}");
         check(stderr(&output), "interrupted", known);
     }
-    let (known, url) = (ids(&node).len(), at_second_batch(&node.api, |_| Reaction::HangUp));
+    let (known, url) = (ids(&node).len(), at_second_batch(&node.api, |_| Reaction::Refuse(403)));
     check(&error_of(&[&import[..], &[&url]].concat()), "error: stopped", known);
     stdout(&[&import[..], &[&node.api.url()]].concat(), "");
     assert_eq!(ids(&node).len(), 200);
