@@ -3,18 +3,35 @@
 use std::io;
 
 use super::access::Access;
+use super::sync_group::Unsynced;
 use super::tree::{Found, Origin};
 
 /// An offset in a file, and the bytes to write there.
 pub(super) type Patch = (usize, Vec<u8>);
 
-/// The files of keys, and the agent's private files. Each change is atomic, and durable when its method returns.
+/// The files of keys, and the agent's private files.
+///
+/// Syncs are slow, so only the methods that store the state wait for the disk: [`Self::write_private`],
+/// [`Self::patch_private`], and [`Self::swap_private`]. For the others, the caller syncs many changes together:
+///
+/// - The contents of a new file are on disk once its [`Unsynced`] is synced.
+/// - A change of a key's path is atomic, and is on disk once each [folder](Self::folder) on that path is synced.
+/// - The name of a private file is on disk before the next state is.
 pub(super) trait Disk: Send {
     /// Opens whichever folder is at the path now.
     fn reopen(&self) -> io::Result<Box<dyn Disk>>;
 
     /// Writes a private file that [`Self::place`] can move to a key's path.
-    fn stage(&self, name: &str, key: &str, bytes: &[u8], origin: Origin<'_>) -> io::Result<()>;
+    fn stage(
+        &self,
+        name: &str,
+        key: &str,
+        bytes: &[u8],
+        origin: Origin<'_>,
+    ) -> io::Result<Unsynced>;
+
+    /// Opens a subfolder, so that the changes of its entries can be synced. `None` is the agent's folder itself.
+    fn folder(&self, path: Option<&str>) -> io::Result<Unsynced>;
 
     fn lock(&self) -> io::Result<()>;
 
@@ -33,10 +50,10 @@ pub(super) trait Disk: Send {
     fn fingerprint(&self, key: &str) -> u64;
 
     /// Keeps a key's file under a private name, too.
-    fn back_up(&self, key: &str, backup: &str) -> io::Result<()>;
+    fn back_up(&self, key: &str, backup: &str) -> io::Result<Unsynced>;
 
-    /// Copies a key's file to a private one, unless that exists. A link would share later edits.
-    fn copy_to_private(&self, key: &str, name: &str) -> io::Result<()>;
+    /// The contents of a key's file.
+    fn read(&self, key: &str) -> io::Result<Vec<u8>>;
 
     /// Gives a private file the present time, if the agent may. A program that has read an unchecked file
     /// may only read it again if it looks newer.
@@ -54,7 +71,12 @@ pub(super) trait Disk: Send {
 
     fn read_private(&self, name: &str) -> io::Result<Option<Vec<u8>>>;
 
-    /// Replaces a private file atomically. All other private files are on disk before it is.
+    /// Writes a private file that doesn't exist yet. A crash can leave a part of it.
+    fn draft_private(&self, name: &str, bytes: &[u8]) -> io::Result<Unsynced>;
+
+    fn rename_private(&self, from: &str, to: &str) -> io::Result<()>;
+
+    /// Replaces a private file atomically. The names of all other private files are on disk before it is.
     fn write_private(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
 
     fn clear_private(&self, is_obsolete: &dyn Fn(&str) -> bool) -> io::Result<()>;
@@ -62,6 +84,6 @@ pub(super) trait Disk: Send {
     /// Overwrites parts of a private file, which then ends with the last patch. Only this change isn't atomic.
     fn patch_private(&self, name: &str, patches: &[Patch]) -> io::Result<()>;
 
-    /// Swaps the names of two private files, after all others are on disk. Not every file system can do that.
+    /// Swaps the names of two private files, after all other names are on disk. Not every file system can do that.
     fn swap_private(&self, one: &str, other: &str) -> io::Result<()>;
 }

@@ -20,11 +20,12 @@ use self::state::{Edit, State, Undo};
 use self::store::Store;
 use super::access::Access;
 use super::disk::Disk;
+use super::sync_group::{SyncGroup, Unsynced, about};
 use super::tree::{Found, Origin, ancestors};
 
 const START_OVER: &str =
     "To start over, delete .gossiper-sync in it or in --state-dir, and use --take-over";
-/// The names of private files, before the number of their step.
+/// The names of temporary private files begin with these, usually before the number of their step.
 const NEW: &str = "new-";
 const OLD: &str = "old-";
 
@@ -44,6 +45,13 @@ pub(super) struct Step<'a> {
 /// check. One atomic write of the state then commits it: that empties the journal, and records the new
 /// files and the reload that they need. Whatever ends a transaction earlier, [`Self::recover`] brings the
 /// previous files back. It can itself be interrupted and repeated.
+///
+/// A power failure keeps any part of the changes that aren't synced. So there are two barriers:
+///
+/// 1. The staged files and the backups are on disk before the journal, and the journal before any key's path changes.
+/// 2. The changed folders are on disk before the journal is emptied, by a commit or by a rollback.
+///
+/// Between the barriers, the order doesn't matter, because a rollback looks at each path of the journal by itself.
 ///
 /// Except for opening it, each operation costs what it changes, however many files there are.
 pub(super) struct Folder {
@@ -195,14 +203,26 @@ impl Folder {
     pub(super) fn begin(&mut self, steps: &[Step<'_>]) -> io::Result<()> {
         self.recover()?;
         let (mut journal, mut folders) = (Vec::new(), BTreeMap::new());
+        let mut files = SyncGroup::default();
         for (number, step) in steps.iter().enumerate() {
-            journal.push(self.stage(number, step).map_err(about(step.key))?);
+            let has_backup = step.old != Found::Nothing;
+            if has_backup {
+                let backup = self.tree.back_up(step.key, &format!("{OLD}{number}"));
+                files.add(step.key, backup.map_err(about(step.key))?)?;
+            }
+            if let Some(bytes) = step.bytes {
+                let staged = self.stage(&format!("{NEW}{number}"), step, bytes);
+                files.add(step.key, staged.map_err(about(step.key))?)?;
+            }
+            let new_hash = step.record.hash.clone();
+            journal.push(Undo { key: step.key.into(), has_backup, new_hash });
             for folder in ancestors(step.key) {
                 if self.tree.look(folder)? != Found::Folder {
                     folders.insert(folder.to_owned(), true);
                 }
             }
         }
+        files.finish()?;
         self.edit(Edit { folders, ..self.edit_of(|meta| meta.journal = journal) })?;
         // Deletions come first, so that `a` can replace `a/b`, and the other way round.
         for step in steps.iter().filter(|step| step.bytes.is_none()) {
@@ -216,25 +236,19 @@ impl Folder {
         Ok(())
     }
 
-    fn stage(&self, number: usize, step: &Step<'_>) -> io::Result<Undo> {
-        let has_backup = step.old != Found::Nothing;
-        if has_backup {
-            self.tree.back_up(step.key, &format!("{OLD}{number}"))?;
+    /// Writes the new file of a step under a private name.
+    fn stage(&self, name: &str, step: &Step<'_>, bytes: &[u8]) -> io::Result<Unsynced> {
+        let present = (step.old != Found::Nothing).then(|| self.tree.access(step.key)).flatten();
+        if present.is_none() && matches!(step.old, Found::File(_)) {
+            return Err(io::Error::other("can't read its permissions"));
         }
-        if let Some(bytes) = step.bytes {
-            let present = has_backup.then(|| self.tree.access(step.key)).flatten();
-            if present.is_none() && matches!(step.old, Found::File(_)) {
-                return Err(io::Error::other("can't read its permissions"));
-            }
-            let access = present.as_ref().or(self.state.access.get(step.key));
-            let access = access.filter(|it| !it.is_of_folder());
-            let origin = match access {
-                Some(access) => Origin::File(access),
-                None => self.deleted_folder(step.key)?.map_or(Origin::Beside, Origin::Folder),
-            };
-            self.tree.stage(&format!("{NEW}{number}"), step.key, bytes, origin)?;
-        }
-        Ok(Undo { key: step.key.into(), has_backup, new_hash: step.record.hash.clone() })
+        let access = present.as_ref().or(self.state.access.get(step.key));
+        let access = access.filter(|it| !it.is_of_folder());
+        let origin = match access {
+            Some(access) => Origin::File(access),
+            None => self.deleted_folder(step.key)?.map_or(Origin::Beside, Origin::Folder),
+        };
+        self.tree.stage(name, step.key, bytes, origin)
     }
 
     /// The access of the innermost folder that [`Self::place`] will create again for a key.
@@ -282,12 +296,38 @@ impl Folder {
     pub(super) fn commit(&mut self, steps: &[Step<'_>], settled: &Records) -> io::Result<()> {
         let records = steps.iter().map(|it| (it.key.to_owned(), it.record.clone()));
         let records = records.chain(settled.clone()).map(|(key, it)| (key, Some(it))).collect();
+        let mut unloaded = Vec::from_iter(steps.iter().map(|it| it.key.into()));
+        unloaded.extend(self.changed_by_hand(settled).cloned());
+        self.close_journal(records, unloaded)
+    }
+
+    /// Empties the journal, and with the same atomic write, stores these records and the keys that need a reload.
+    fn close_journal(
+        &mut self,
+        records: BTreeMap<String, Option<Record>>,
+        unloaded: Vec<String>,
+    ) -> io::Result<()> {
+        self.sync_journal_folders()?;
         let edit = self.edit_of(|meta| {
             meta.journal.clear();
-            meta.unloaded.extend(steps.iter().map(|it| it.key.into()));
-            meta.unloaded.extend(self.changed_by_hand(settled).cloned());
+            meta.unloaded.extend(unloaded);
         });
         self.edit(Edit { records, folders: self.vanished(self.affected_folders()), ..edit })
+    }
+
+    /// Syncs each folder on the paths of the journal once. That includes the folders that this process hasn't changed,
+    /// because an earlier process may have been killed between its rollback and its sync.
+    fn sync_journal_folders(&self) -> io::Result<()> {
+        let (journal, mut folders) = (&self.state.meta.journal, SyncGroup::default());
+        if !journal.is_empty() {
+            folders.add(".", self.tree.folder(None)?)?;
+        }
+        for path in BTreeSet::from_iter(journal.iter().flat_map(|undo| ancestors(&undo.key))) {
+            if self.tree.look(path).map_err(about(path))? == Found::Folder {
+                folders.add(path, self.tree.folder(Some(path)).map_err(about(path))?)?;
+            }
+        }
+        folders.finish()
     }
 
     /// Ends a transaction, and rolls it back unless it is committed.
@@ -318,8 +358,7 @@ impl Folder {
                     self.place(&backup, &undo.key).map_err(about(&undo.key))?;
                 }
             }
-            let folders = self.vanished(self.affected_folders());
-            self.edit(Edit { folders, ..self.edit_of(|meta| meta.journal.clear()) })?;
+            self.close_journal(BTreeMap::new(), Vec::new())?;
         }
         self.tree.clear_private(&|name| name.starts_with(NEW) || name.starts_with(OLD))
     }
@@ -348,8 +387,4 @@ impl Folder {
             _ = self.tree.delete_folder(folder);
         }
     }
-}
-
-fn about(key: &str) -> impl Fn(io::Error) -> io::Error {
-    move |error| io::Error::new(error.kind(), format!("{key}: {error}"))
 }

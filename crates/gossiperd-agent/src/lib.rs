@@ -8,7 +8,7 @@
 //! | decide about each key | `plan.rs` |
 //! | decide about stages and health | `stage.rs` |
 //! | change several files, or none | `folder.rs` |
-//! | the system calls | `disk.rs`, `tree.rs`, `access.rs`, `hook.rs` |
+//! | the system calls | `disk.rs`, `tree.rs`, `sync_group.rs`, `access.rs`, `hook.rs` |
 //! | say what is applied | `reporter.rs` |
 //! | have the cluster keep good revisions | `claims.rs` |
 //! | try to break the rules | `simulation.rs` |
@@ -32,6 +32,7 @@ mod reporter;
 #[cfg(test)]
 mod simulation;
 mod stage;
+mod sync_group;
 mod tree;
 
 use std::cell::Cell;

@@ -20,6 +20,7 @@ use rustix::io::Errno;
 pub(super) use self::staging::Origin;
 use super::access::Access;
 use super::disk::{Disk, Patch};
+use super::sync_group::{Unsynced, sync_and_close};
 
 /// The largest value that a member can publish with the library. That is more than the API takes.
 const VALUE_MAX: u64 = 8 << 20;
@@ -84,8 +85,7 @@ pub(super) struct Layout {
 /// A folder, which this process has locked.
 ///
 /// Every path is resolved part by part from the folder's descriptor, without following links. So a link
-/// that appears between two operations can't redirect the second. Each change of a key's path is atomic,
-/// and is on disk when its method returns.
+/// that appears between two operations can't redirect the second.
 pub(super) struct Tree {
     root: OwnedFd,
     private: OwnedFd,
@@ -155,7 +155,6 @@ impl Tree {
             let inherited_setgid = folder.metadata()?.mode() & 0o2000;
             folder.set_permissions(Permissions::from_mode(mode | inherited_setgid))?;
         }
-        fsync(parent)?;
         Ok(folder.into())
     }
 
@@ -185,8 +184,22 @@ impl Disk for Tree {
         Ok(Box::new(Self::open(self.layout.clone())?))
     }
 
-    fn stage(&self, name: &str, key: &str, bytes: &[u8], origin: Origin<'_>) -> io::Result<()> {
-        self.write_staged(name, key, bytes, origin)
+    fn stage(
+        &self,
+        name: &str,
+        key: &str,
+        bytes: &[u8],
+        origin: Origin<'_>,
+    ) -> io::Result<Unsynced> {
+        self.write_staged(name, key, bytes, origin).map(Unsynced::from)
+    }
+
+    fn folder(&self, path: Option<&str>) -> io::Result<Unsynced> {
+        let (parent, name) = match path {
+            Some(path) => self.parent(path, false)?,
+            None => (self.root.try_clone()?, "."),
+        };
+        Ok(File::from(openat(parent, name, FOLDER, Mode::empty())?).into())
     }
 
     fn lock(&self) -> io::Result<()> {
@@ -208,8 +221,7 @@ impl Disk for Tree {
             Err(Errno::EXIST) => return Ok(()),
             created => created?,
         }
-        access.apply(&openat(&parent, name, FOLDER, Mode::empty())?.into())?;
-        Ok(fsync(parent)?)
+        access.apply(&openat(&parent, name, FOLDER, Mode::empty())?.into())
     }
 
     fn look(&self, key: &str) -> io::Result<Found> {
@@ -249,24 +261,21 @@ impl Disk for Tree {
         BuildHasherDefault::<DefaultHasher>::new().hash_one(facts)
     }
 
-    fn back_up(&self, key: &str, backup: &str) -> io::Result<()> {
+    fn back_up(&self, key: &str, backup: &str) -> io::Result<Unsynced> {
         let (folder, name) = self.parent(key, false)?;
         if linkat(folder, name, &self.private, backup, AtFlags::empty()).is_ok() {
-            return Ok(());
+            return Ok(Unsynced::default());
         }
         // Some file systems have no hard links, and Linux forbids those to files of other users.
         let mut old = self.open_file(key)?;
         let mut copy = self.create_private(backup, 0o600)?;
         io::copy(&mut old, &mut copy)?;
         Access::of(&old)?.apply(&copy)?;
-        copy.sync_all()
+        Ok(copy.into())
     }
 
-    fn copy_to_private(&self, key: &str, name: &str) -> io::Result<()> {
-        if self.has_private(name)? {
-            return Ok(());
-        }
-        self.write_private(name, &read(self.open_file(key)?.take(VALUE_MAX))?)
+    fn read(&self, key: &str) -> io::Result<Vec<u8>> {
+        read(self.open_file(key)?.take(VALUE_MAX))
     }
 
     fn touch_private(&self, name: &str) {
@@ -277,20 +286,17 @@ impl Disk for Tree {
 
     fn place(&self, private: &str, key: &str) -> io::Result<()> {
         let (folder, name) = self.parent(key, true)?;
-        renameat(&self.private, private, &folder, name)?;
-        Ok(fsync(folder)?)
+        Ok(renameat(&self.private, private, folder, name)?)
     }
 
     fn delete(&self, key: &str) -> io::Result<()> {
         let (folder, name) = self.parent(key, false)?;
-        unlinkat(&folder, name, AtFlags::empty())?;
-        Ok(fsync(folder)?)
+        Ok(unlinkat(folder, name, AtFlags::empty())?)
     }
 
     fn delete_folder(&self, path: &str) -> io::Result<()> {
         let (folder, name) = self.parent(path, false)?;
-        unlinkat(&folder, name, AtFlags::REMOVEDIR)?;
-        Ok(fsync(folder)?)
+        Ok(unlinkat(folder, name, AtFlags::REMOVEDIR)?)
     }
 
     fn has_private(&self, name: &str) -> io::Result<bool> {
@@ -309,14 +315,24 @@ impl Disk for Tree {
         }
     }
 
+    fn draft_private(&self, name: &str, bytes: &[u8]) -> io::Result<Unsynced> {
+        let mut file = self.create_private(name, 0o600)?;
+        file.write_all(bytes)?;
+        Ok(file.into())
+    }
+
+    fn rename_private(&self, from: &str, to: &str) -> io::Result<()> {
+        Ok(renameat(&self.private, from, &self.private, to)?)
+    }
+
     fn write_private(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         const TEMPORARY: &str = "next";
         _ = unlinkat(&self.private, TEMPORARY, AtFlags::empty());
         let mut file = self.create_private(TEMPORARY, 0o600)?;
         let discard = |_: &io::Error| _ = unlinkat(&self.private, TEMPORARY, AtFlags::empty());
-        file.write_all(bytes).and_then(|()| file.sync_all()).inspect_err(discard)?;
+        file.write_all(bytes).and_then(|()| sync_and_close(file)).inspect_err(discard)?;
         fsync(&self.private)?;
-        renameat(&self.private, TEMPORARY, &self.private, name)?;
+        self.rename_private(TEMPORARY, name)?;
         Ok(fsync(&self.private)?)
     }
 
@@ -333,7 +349,7 @@ impl Disk for Tree {
         let file = File::from(openat(&self.private, name, FILE | OFlags::WRONLY, Mode::empty())?);
         patches.iter().try_for_each(|(at, bytes)| file.write_all_at(bytes, *at as u64))?;
         patches.last().map_or(Ok(()), |(at, bytes)| file.set_len((at + bytes.len()) as u64))?;
-        file.sync_all()
+        sync_and_close(file)
     }
 
     fn swap_private(&self, one: &str, other: &str) -> io::Result<()> {

@@ -52,10 +52,7 @@ impl Service {
     pub(super) async fn keep_recorded(&self, diff: &Diff, plan: &Plan) -> Result<(), String> {
         let differs = |found: &Found, hash: &str| !matches!(found, Found::File(it) if it == hash);
         let changes = self.recall(&recorded(diff, plan, &self.folder, differs)).await?;
-        let mut values = changes.values().flat_map(|it| &it.value);
-        values
-            .try_for_each(|it| self.folder.keep_copy(it.bytes()))
-            .map_err(|error| format!("can't write: {error}"))
+        self.folder.keep_values(&changes).map_err(|error| format!("can't write: {error}"))
     }
 }
 

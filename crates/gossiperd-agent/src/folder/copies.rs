@@ -6,7 +6,8 @@ use std::io;
 use gossiperd_api::rollout::change::{Change, Changes, Value, hash};
 use gossiperd_api::rollout::stage::{Rule, SetId};
 
-use super::{Folder, Record, Records, Step};
+use super::{Folder, NEW, Record, Records, Step};
+use crate::sync_group::SyncGroup;
 use crate::tree::Found;
 
 /// The name of a copy, before its hash.
@@ -15,6 +16,16 @@ const KEPT: &str = "kept-";
 /// A file that only takes space, so that a rollback has some when a bad revision has filled the disk with logs.
 const RESERVE: &str = "reserve";
 const RESERVE_BYTES: usize = 1 << 20;
+
+/// The files to copy, by their hashes.
+type Originals<'a> = BTreeMap<String, Original<'a>>;
+
+enum Original<'a> {
+    /// The file at this key's path.
+    File(&'a str),
+    /// A value of this key.
+    Value(&'a str, &'a [u8]),
+}
 
 impl Folder {
     /// Sets space aside, if the disk has some.
@@ -39,7 +50,7 @@ impl Folder {
         steps: &[Step<'_>],
         settled: &Records,
     ) -> io::Result<()> {
-        let mut earlier = BTreeMap::new();
+        let (mut earlier, mut originals) = (BTreeMap::new(), Originals::new());
         for revision in revisions {
             let mut files = match self.state.meta.earlier.get(revision).cloned() {
                 _ if *revision == self.revision() => Records::new(),
@@ -51,11 +62,12 @@ impl Folder {
             {
                 let is_repair = self.content(key) == new.content();
                 if !is_repair && !files.contains_key(key) {
-                    files.insert(key.into(), self.keep(key, old, new)?);
+                    files.insert(key.into(), self.keep(key, old, new, &mut originals)?);
                 }
             }
             earlier.insert(revision.clone(), files);
         }
+        self.write_copies(&originals)?;
         self.save(|meta| meta.earlier = earlier)?;
         let records = self.state.meta.earlier.values().flat_map(BTreeMap::values);
         let needed = BTreeSet::from_iter(records.filter_map(Record::content));
@@ -64,12 +76,20 @@ impl Folder {
 
     /// A revision has the recorded file, whatever is at its path now. Only a file that `--take-over` takes from
     /// someone else has no record, and comes back as it is. Without a copy of each hash, there is no way back.
-    fn keep(&self, key: &str, old: Option<&Found>, new: &Record) -> io::Result<Record> {
+    fn keep<'a>(
+        &self,
+        key: &'a str,
+        old: Option<&Found>,
+        new: &Record,
+        originals: &mut Originals<'a>,
+    ) -> io::Result<Record> {
         let recorded = self.content(key).filter(|_| Rule::MissingFileStaysGood.holds());
         let hash = match (old.cloned().map_or_else(|| self.look(key), Ok)?, recorded) {
             (_, None) if new.is_foreign => None,
             (Found::File(hash), _) if recorded.is_none_or(|it| it == hash) => {
-                self.tree.copy_to_private(key, &format!("{KEPT}{hash}"))?;
+                if !self.tree.has_private(&format!("{KEPT}{hash}"))? {
+                    originals.insert(hash.clone(), Original::File(key));
+                }
                 Some(hash)
             }
             (_, Some(hash)) => Some(hash.into()),
@@ -95,9 +115,37 @@ impl Folder {
         Ok(Some(changes))
     }
 
-    /// Keeps a file that the folder should have, but doesn't.
-    pub(crate) fn keep_copy(&self, bytes: &[u8]) -> io::Result<()> {
-        self.tree.write_private(&format!("{KEPT}{}", hash(bytes)), bytes)
+    /// Keeps the values of files that the folder should have, but doesn't.
+    pub(crate) fn keep_values(&self, changes: &Changes) -> io::Result<()> {
+        let mut originals = Originals::new();
+        for (key, change) in changes {
+            if let Some(value) = &change.value {
+                originals.insert(value.hash.clone(), Original::Value(key, value.bytes()));
+            }
+        }
+        self.write_copies(&originals)
+    }
+
+    /// A copy gets its name only when its contents are on disk, because [`Self::keep`] trusts each name that it finds.
+    /// A hard link wouldn't do, because it shares later edits.
+    fn write_copies(&self, originals: &Originals<'_>) -> io::Result<()> {
+        let draft = |hash: &str| format!("{NEW}{KEPT}{hash}");
+        let write = || {
+            let mut files = SyncGroup::default();
+            for (hash, original) in originals {
+                let (key, bytes) = match *original {
+                    Original::File(key) => (key, &self.tree.read(key)?[..]),
+                    Original::Value(key, bytes) => (key, bytes),
+                };
+                files.add(key, self.tree.draft_private(&draft(hash), bytes)?)?;
+            }
+            files.finish()?;
+            let name =
+                |hash: &String| self.tree.rename_private(&draft(hash), &format!("{KEPT}{hash}"));
+            originals.keys().try_for_each(name)
+        };
+        // On a full disk, a rollback needs the space of the drafts.
+        write().inspect_err(|_| _ = self.tree.clear_private(&|it| it.starts_with(&draft(""))))
     }
 
     pub(crate) fn kept(&self, wanted: &str) -> io::Result<Option<Vec<u8>>> {

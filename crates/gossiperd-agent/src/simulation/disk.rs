@@ -8,6 +8,7 @@ use gossiperd_api::rollout::change::hash;
 
 use crate::access::Access;
 use crate::disk::{Disk, Patch};
+use crate::sync_group::Unsynced;
 use crate::tree::{Found, Origin};
 
 #[derive(Default)]
@@ -36,8 +37,12 @@ impl Disk for Memory {
         Ok(Box::new(self.clone()))
     }
 
-    fn stage(&self, name: &str, _: &str, bytes: &[u8], _: Origin<'_>) -> io::Result<()> {
-        self.write_private(name, bytes)
+    fn stage(&self, name: &str, _: &str, bytes: &[u8], _: Origin<'_>) -> io::Result<Unsynced> {
+        self.draft_private(name, bytes)
+    }
+
+    fn folder(&self, _: Option<&str>) -> io::Result<Unsynced> {
+        Ok(Unsynced::default())
     }
 
     fn lock(&self) -> io::Result<()> {
@@ -71,13 +76,12 @@ impl Disk for Memory {
             .map_or(0, |it| gossiper_member::format::meaning::hash(it.as_bytes()))
     }
 
-    fn back_up(&self, key: &str, backup: &str) -> io::Result<()> {
-        let text = self.contents().files[key].clone();
-        self.write_private(backup, text.as_bytes())
+    fn back_up(&self, key: &str, backup: &str) -> io::Result<Unsynced> {
+        self.draft_private(backup, &self.read(key)?)
     }
 
-    fn copy_to_private(&self, key: &str, name: &str) -> io::Result<()> {
-        self.back_up(key, name)
+    fn read(&self, key: &str) -> io::Result<Vec<u8>> {
+        Ok(self.contents().files[key].clone().into())
     }
 
     fn touch_private(&self, _: &str) {}
@@ -102,6 +106,17 @@ impl Disk for Memory {
 
     fn read_private(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         Ok(self.contents().private.get(name).cloned())
+    }
+
+    fn draft_private(&self, name: &str, bytes: &[u8]) -> io::Result<Unsynced> {
+        self.write_private(name, bytes).map(|()| Unsynced::default())
+    }
+
+    fn rename_private(&self, from: &str, to: &str) -> io::Result<()> {
+        let private = &mut self.contents().private;
+        let bytes = private.remove(from).ok_or(io::ErrorKind::NotFound)?;
+        private.insert(to.into(), bytes);
+        Ok(())
     }
 
     fn write_private(&self, name: &str, bytes: &[u8]) -> io::Result<()> {

@@ -27,7 +27,7 @@ impl Tree {
         key: &str,
         bytes: &[u8],
         origin: Origin<'_>,
-    ) -> io::Result<()> {
+    ) -> io::Result<File> {
         let mut file = match origin {
             Origin::File(access) => {
                 let file = self.create_private(name, 0o600)?;
@@ -40,7 +40,7 @@ impl Tree {
             file.set_permissions(Permissions::from_mode(mode))?;
         }
         file.write_all(bytes)?;
-        file.sync_all()
+        Ok(file)
     }
 
     /// Creates a private file in the innermost existing folder of a key, so that it inherits the group,
