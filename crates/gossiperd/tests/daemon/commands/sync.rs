@@ -3,6 +3,7 @@
 mod autoscaling;
 mod batches;
 mod clusters;
+mod durability;
 mod holds;
 mod lagging;
 mod new_machines;

@@ -1,0 +1,251 @@
+//! What an agent leaves to a power failure. strace shows the order of its writes, renames, and syncs on a real disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::*;
+use crate::skip;
+
+/// More files than the agent syncs at a time.
+const FILES: usize = 100;
+const TRACED: &str = "--trace=write,pwrite64,copy_file_range,sendfile,writev,sendto,fsync,\
+                      /^(link|mkdir|rename|unlink)at";
+const PRIVATE: &str = ".gossiper-sync";
+
+/// Runs `gossiperd` under strace. With `-D`, the agent is the child, so it can be killed.
+fn strace(cluster: &Cluster, flags: &[&str]) -> Command {
+    let mut command = Command::new("strace");
+    command.args(["-D", "-f", "-y", "-s", "100000", "-o", &cluster.path("trace")]);
+    command.args(flags).arg(GOSSIPERD);
+    command
+}
+
+#[track_caller]
+fn can_trace() -> bool {
+    if !skip::has_programs(&["strace"]) {
+        return false;
+    }
+    let works = Command::new("strace").args(["-o", "/dev/null", "true"]).status().unwrap();
+    if !works.success() {
+        skip::for_lack_of("the permission to trace processes");
+    }
+    works.success()
+}
+
+/// The folder of the agent `web`, as the kernel spells it.
+fn folder_of(cluster: &Cluster) -> PathBuf {
+    fs::create_dir_all(cluster.path("web")).unwrap();
+    fs::canonicalize(cluster.path("web")).unwrap()
+}
+
+/// Follows a trace, and knows at each call what a power failure could lose.
+#[derive(Default)]
+struct Disk {
+    folder: PathBuf,
+    unsynced_files: BTreeSet<PathBuf>,
+    /// The folders of keys whose entries have changed since their last sync.
+    unsynced_folders: BTreeSet<PathBuf>,
+    /// The staged files, backups, and copies that were named since the last sync of the private folder.
+    unsynced_names: BTreeSet<PathBuf>,
+    is_state_unsynced: bool,
+    /// Whether a state has reached the disk since the agent has last staged a file.
+    has_journal: bool,
+    /// The names of the files that were placed since the last state has reached the disk, and before that.
+    uncommitted: BTreeSet<String>,
+    committed: BTreeSet<String>,
+    /// The [markers](upload) that a report has named.
+    reported: BTreeSet<String>,
+    folder_syncs: usize,
+    unsynced_files_max: usize,
+}
+
+impl Disk {
+    fn replay(&mut self, trace: &str) {
+        let mut unfinished = BTreeMap::new();
+        for line in trace.lines() {
+            let (thread, text) = line.split_once(' ').unwrap();
+            let text = text.trim_start();
+            if let Some(call) = text.strip_suffix("<unfinished ...>") {
+                self.on_start(call);
+                unfinished.insert(thread, call);
+            } else if text.starts_with("<...") {
+                self.on_end(unfinished.remove(thread).unwrap(), text);
+            } else {
+                self.on_start(text);
+                self.on_end(text, text);
+            }
+        }
+    }
+
+    /// A report counts from the moment at which it may have left.
+    fn on_start(&mut self, call: &str) {
+        if call.split(',').next().unwrap().contains("<socket:") {
+            for (at, _) in call.match_indices("marker-") {
+                let Some(marker) = call.get(at..at + "marker-0".len()) else { continue };
+                assert!(self.committed.contains(marker), "{marker} is reported before its commit");
+                self.reported.insert(marker.into());
+            }
+        }
+    }
+
+    fn on_end(&mut self, call: &str, result: &str) {
+        let Some((name, arguments)) = call.split_once('(') else { return };
+        // These look like `3</tmp/web>, "a.conf"`.
+        let arguments = Vec::from_iter(arguments.split(", "));
+        let file = |at: usize| PathBuf::from(arguments[at].split(['<', '>']).nth(1).unwrap_or(""));
+        let path = |at: usize| file(at).join(arguments[at + 1].split('"').nth(1).unwrap());
+        if result.rsplit_once("= ").is_none_or(|it| it.1.starts_with(['-', '?'])) {
+            return;
+        }
+        match name {
+            "write" | "pwrite64" | "sendfile" => self.on_write(file(0)),
+            "copy_file_range" => self.on_write(file(2)),
+            "fsync" => self.on_sync(&file(0)),
+            "linkat" => self.on_entry(&path(2)),
+            "mkdirat" => self.on_entry(&path(0)),
+            "unlinkat" => {
+                self.unsynced_folders.remove(&path(0));
+                if !path(0).starts_with(self.folder.join(PRIVATE)) {
+                    self.on_entry(&path(0));
+                }
+            }
+            "renameat" | "renameat2" => {
+                let from = path(0);
+                assert!(!self.unsynced_files.contains(&from), "{from:?} moves before its sync");
+                self.on_entry(&path(2));
+            }
+            _ => {}
+        }
+    }
+
+    fn on_write(&mut self, file: PathBuf) {
+        if file.starts_with(&self.folder) {
+            assert!(file.starts_with(self.folder.join(PRIVATE)), "{file:?} is written in place");
+            self.on_entry(&file);
+            self.unsynced_files.insert(file);
+            self.unsynced_files_max = self.unsynced_files_max.max(self.unsynced_files.len());
+        }
+    }
+
+    fn on_sync(&mut self, path: &Path) {
+        if path == self.folder.join(PRIVATE) {
+            self.unsynced_names.clear();
+            if std::mem::take(&mut self.is_state_unsynced) {
+                self.has_journal = true;
+                self.committed.append(&mut self.uncommitted);
+            }
+        } else if !self.unsynced_files.remove(path) {
+            self.unsynced_folders.remove(path);
+            self.folder_syncs += 1;
+        }
+    }
+
+    /// The entry of a folder has appeared, changed, or gone.
+    fn on_entry(&mut self, path: &Path) {
+        let (folder, name) = (path.parent().unwrap(), path.file_name().unwrap().to_str().unwrap());
+        if folder == self.folder.join(PRIVATE) {
+            if name == "state" {
+                let unsynced = [&self.unsynced_files, &self.unsynced_folders, &self.unsynced_names];
+                assert!(unsynced.iter().all(|it| it.is_empty()), "a state precedes {unsynced:?}");
+                self.is_state_unsynced = true;
+            } else if ["new-", "old-", "kept-"].iter().any(|it| name.starts_with(it)) {
+                self.unsynced_names.insert(path.into());
+                self.has_journal = false;
+            }
+        } else if folder.starts_with(&self.folder) && !path.to_str().unwrap().contains(PRIVATE) {
+            assert!(self.has_journal, "{path:?} changes before the journal is on disk");
+            self.unsynced_folders.insert(folder.into());
+            self.uncommitted.insert(name.into());
+        }
+    }
+}
+
+/// Replaces all files with one change, and waits for the agent's report. The change also has a file `marker-NUMBER`, by
+/// which a trace shows when the agent reports it.
+fn upload(cluster: &Cluster, node: &Node, number: usize, subfolder: &str, text: &str) -> bool {
+    let source = PathBuf::from(cluster.path(&format!("source-{number}")));
+    fs::create_dir_all(source.join(subfolder)).unwrap();
+    for file in 0..FILES {
+        let folder = if file % 2 == 0 { source.join(subfolder) } else { source.clone() };
+        fs::write(folder.join(file.to_string()), format!("{text} {file}")).unwrap();
+    }
+    fs::write(source.join(format!("marker-{number}")), "").unwrap();
+    let (source, url) = (source.to_str().unwrap(), node.api.url());
+    run(&["upload", "t", source, "--prune", "--url", &url, WAIT], "").status.success()
+}
+
+#[test]
+fn contents_are_synced_before_renames_and_folders_before_the_commit_and_the_report() {
+    if !can_trace() {
+        return;
+    }
+    // An agent with a stage also keeps copies of the files that it replaces. Without hard links, its backups are copies, too.
+    let without_links = [TRACED, "--inject=linkat:error=EPERM"];
+    let staged = ["--stage=canary", "--soak=1ms", "--health-every=50ms"];
+    for (strace_flags, flags) in [(&[TRACED][..], &[][..]), (&without_links, &staged)] {
+        let cluster = Cluster::new();
+        let (node, folder) = (cluster.node("a", &[]), folder_of(&cluster));
+        let flags = [&["--check", "! grep -q bad web/1"], flags].concat();
+        let mut agent =
+            Agent::of(strace(&cluster, strace_flags), &cluster, "web", &[&node], &flags);
+        wait_for_agents(&node, "t", 1);
+        assert!(upload(&cluster, &node, 1, "a/b", "first"));
+        assert!(upload(&cluster, &node, 2, "a/c", "second"));
+        assert!(!upload(&cluster, &node, 3, "d", "bad"));
+        assert_eq!(agent.file("a/c/0").unwrap(), "second 0");
+        let trace = end_trace(&cluster, &mut agent);
+
+        let mut disk = Disk { folder, ..Disk::default() };
+        disk.replay(&trace);
+        assert_eq!(Vec::from_iter(&disk.reported), ["marker-1", "marker-2", "marker-3"]);
+        assert!(disk.folder_syncs < FILES / 4, "{} syncs of folders", disk.folder_syncs);
+        assert!(disk.unsynced_files_max > FILES / 4, "the files are synced in turn");
+    }
+}
+
+/// Kills an agent, and returns its whole trace.
+fn end_trace(cluster: &Cluster, agent: &mut Agent) -> String {
+    let id = agent.process.as_ref().unwrap().0.id().to_string();
+    agent.kill();
+    let trace = || fs::read_to_string(cluster.path("trace")).unwrap();
+    let is_end = |line: &str| line.split_whitespace().take(2).eq([id.as_str(), "+++"]);
+    wait_until("strace has ended", || trace().lines().any(is_end));
+    trace()
+}
+
+#[test]
+fn a_change_fails_if_a_sync_or_a_close_does() {
+    if !can_trace() {
+        return;
+    }
+    let cluster = Cluster::new();
+    let (node, folder) = (cluster.node("a", &[]), folder_of(&cluster));
+    let sync_once = |mut command: Command| {
+        command.args(["sync", "t", &cluster.path("web"), "--once", "--timeout=2m"]);
+        command.args(["--url", &node.api.url()]).output().unwrap()
+    };
+    set(&node, "sites/a", "old");
+    assert!(sync_once(Command::new(GOSSIPERD)).status.success());
+    set(&node, "sites/a", "new");
+
+    // These are the new file, the next state, and the key's folder.
+    for (call, path) in [
+        ("fsync", ".gossiper-sync/new-0"),
+        ("close", ".gossiper-sync/new-0"),
+        ("fsync", ".gossiper-sync/next"),
+        ("close", ".gossiper-sync/next"),
+        ("fsync", "sites"),
+    ] {
+        let (failure, path) = (format!("--inject={call}:error=EIO"), folder.join(path));
+        let output = sync_once(strace(&cluster, &[&failure, "-P", path.to_str().unwrap()]));
+        let errors = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success(), "{call} of {path:?}: {errors}");
+        assert!(errors.contains("Input/output error"), "{call} of {path:?}: {errors}");
+        assert_eq!(fs::read_to_string(folder.join("sites/a")).unwrap(), "old");
+    }
+
+    // The last rollback has put the file back, but couldn't sync the folder. The next agent must do so.
+    let mut agent = Agent::of(strace(&cluster, &[TRACED]), &cluster, "web", &[&node], &[]);
+    agent.wait_for_log("wrote sites/a");
+    let unsynced_folders = [folder.join("sites")].into();
+    Disk { folder, unsynced_folders, ..Disk::default() }.replay(&end_trace(&cluster, &mut agent));
+}
