@@ -1,5 +1,6 @@
 //! The file operations of `sync`. None of them can leave the folder.
 
+mod names;
 mod staging;
 
 use std::fs::{self, File, Permissions};
@@ -17,6 +18,8 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
+pub(super) use self::names::ancestors;
+pub use self::names::check_name;
 pub(super) use self::staging::Origin;
 use super::access::Access;
 use super::disk::{Disk, Patch};
@@ -29,34 +32,11 @@ const VALUE_MAX: u64 = 8 << 20;
 pub(super) const PRIVATE: &str = ".gossiper-sync";
 /// A new file has this name for a moment, while it is still empty.
 const SEED: &str = ".gossiper-sync-new";
-/// `NAME_MAX` of common file systems.
-const NAME_MAX: usize = 255;
 
 const FOLDER: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 /// Opening a named pipe would wait for a writer.
 const FILE: OFlags = OFlags::NOFOLLOW.union(OFlags::NONBLOCK).union(OFlags::CLOEXEC);
 const NEW_FILE: OFlags = FILE.union(OFlags::WRONLY).union(OFlags::CREATE).union(OFlags::EXCL);
-
-/// Refuses a key unless it is the only spelling of a path within the folder.
-pub fn check_name(key: &str) -> Result<(), String> {
-    let fault = |part: &str| match part {
-        "" => Some("it begins or ends with a slash, or has two in a row"),
-        "." | ".." => Some("it has `.` or `..` as a part"),
-        _ if part.eq_ignore_ascii_case(PRIVATE) => Some("the agent's journal has this name"),
-        _ if part.len() > NAME_MAX => Some("a part has more than 255 bytes"),
-        _ if part.contains(char::is_control) => Some("it has a control character"),
-        _ => None,
-    };
-    match key.split('/').find_map(fault) {
-        Some(fault) => Err(format!("the key {key:?} can't be a file: {fault}")),
-        None => Ok(()),
-    }
-}
-
-/// The folders that contain a key's file, outermost first.
-pub(super) fn ancestors(key: &str) -> impl Iterator<Item = &str> {
-    key.match_indices('/').map(|(at, _)| &key[..at])
-}
 
 /// The thing at a key's path.
 #[derive(Clone, PartialEq, Eq, Debug)]
