@@ -12,6 +12,7 @@ use gossiperd_api::rollout::stage::SetId;
 
 use super::batches::{CHECKS_MAX, Setback, are_together};
 use super::service::Service;
+use crate::tree::check_name;
 
 /// The methods that install files return whether they have changed the folder. After an error, a later attempt may work.
 pub(super) struct Fallback<'a> {
@@ -36,7 +37,7 @@ impl Fallback<'_> {
             // A file that an earlier search has found only moves forward.
             let record = self.service.folder.records().get(key).filter(|it| it.content().is_some());
             let applied = record.and_then(|it| it.stamp.version);
-            let mut changes = self.service.port.history(key).await?;
+            let mut changes = self.history(key).await?;
             changes.retain(|it| applied.is_none() || applied < it.stamp.version);
             histories.insert(key, changes);
         }
@@ -61,6 +62,15 @@ impl Fallback<'_> {
         Ok(false)
     }
 
+    /// The changes of a key, newest first. The earlier values of a key that can't be a file are of no use. A request for
+    /// them could also fail for good, because URLs can't carry some such keys, for example `..`.
+    async fn history(&self, key: &str) -> Result<Vec<Change>, String> {
+        match check_name(key) {
+            Ok(()) => self.service.port.history(key).await,
+            Err(_) => Ok(Vec::from_iter(self.newest.get(key).cloned())),
+        }
+    }
+
     /// The values of a set that the earlier stage has run, if the histories still have all of them.
     pub(super) async fn rebuild(
         &self,
@@ -71,7 +81,7 @@ impl Fallback<'_> {
             let change = match start {
                 Some(start) => {
                     let is_meant = |it: &Change| it.hash().is_some_and(|it| it.starts_with(start));
-                    self.service.port.history(key).await?.into_iter().find(is_meant)
+                    self.history(key).await?.into_iter().find(is_meant)
                 }
                 None => Some(Change::default()),
             };

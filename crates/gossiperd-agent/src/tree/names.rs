@@ -1,6 +1,6 @@
 //! Which keys can be files, and in which folders those files are.
 
-use super::PRIVATE;
+use super::{PRIVATE, SEED};
 
 /// `NAME_MAX` of common file systems.
 const NAME_MAX: usize = 255;
@@ -11,7 +11,9 @@ pub fn check_name(key: &str) -> Result<(), String> {
         "" => Some("it begins or ends with a slash, or has two in a row"),
         "." | ".." => Some("it has `.` or `..` as a part"),
         _ if part.eq_ignore_ascii_case(PRIVATE) => Some("the agent's journal has this name"),
+        _ if part.eq_ignore_ascii_case(SEED) => Some("the agent's new files have this name"),
         _ if part.len() > NAME_MAX => Some("a part has more than 255 bytes"),
+        // A line feed or a tab would split the name for hooks that read a list of files.
         _ if part.contains(char::is_control) => Some("it has a control character"),
         _ => None,
     };

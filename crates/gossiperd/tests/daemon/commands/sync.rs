@@ -12,6 +12,7 @@ mod released;
 mod revisions;
 mod stages;
 mod together;
+mod unsafe_keys;
 mod upload;
 
 use std::fs::{self, File};
