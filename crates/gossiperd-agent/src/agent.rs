@@ -4,6 +4,7 @@
 
 mod batches;
 mod changes;
+mod decision;
 mod fallback;
 mod missing;
 mod newcomer;

@@ -6,7 +6,7 @@
 //! | run a round, without I/O | `agent.rs` |
 //! | do the I/O that a round asks for | `host.rs` |
 //! | decide about each key | `plan.rs` |
-//! | decide about stages and health | `stage.rs` |
+//! | decide about stages and health | `stage.rs`, `agent/decision.rs` |
 //! | change several files, or none | `folder.rs` |
 //! | the system calls | `disk.rs`, `tree.rs`, `sync_group.rs`, `access.rs`, `hook.rs` |
 //! | say what is applied | `reporter.rs` |

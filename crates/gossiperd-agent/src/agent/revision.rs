@@ -1,13 +1,22 @@
 //! Applies the topic's revision as a whole, or says why not.
+//!
+//! A revision has to get through three steps:
+//!
+//! 1. [`decide`] looks at the revision's past, the gate, conflicts with other files, and pending retries.
+//! 2. [`Rollout::prepare`] holds the revision if the machine would have no way back, if no node takes the announcement,
+//!    or if the gate has closed meanwhile.
+//! 3. The transaction ends with a [`Setback`] if the files can't be written, if the check fails or hangs, or if the
+//!    agent is stopping.
 
+use std::io;
 use std::time::Duration;
-use std::{io, mem};
 
 use gossiperd_api::rollout::report::{Cause, Report};
 use gossiperd_api::rollout::stage::{RejectedFile, Rejection, Rule, SetId};
 
 use super::Fates;
 use super::batches::Setback;
+use super::decision::{Decision, Situation, Standing, decide};
 use super::rollout::{GONE_BACK, Rollout};
 use super::service::Service;
 use super::topic::Topic;
@@ -44,71 +53,102 @@ impl Rollout {
         let mended = self.mend(service, topic, &diff, plan).await;
         let settled =
             Records::from_iter(plan.settled.extract_if(.., |key, _| diff.contains_key(key)));
-        let bars = |it: &Rejection| it.bars(&wanted, &topic.changes, topic.written);
-        let bar = service
-            .folder
-            .meta()
-            .rejections
-            .iter()
-            .find(|it| bars(it) && Rule::FailureBarsRevision.holds());
-        let bar = bar.map(|it| (it.error.clone(), it.has_run));
-        self.retry.take_if(|it| !bars(&it.rejection));
+        self.forget_outdated_retry(topic, &wanted);
+        let failure = barring_failure(&service.folder, topic, &wanted);
+        let standing = Standing::of(diff.is_empty(), failure, checks_again);
+        let closed_gate = self.wait_at_gate(&standing, topic);
 
-        let may_try =
-            !diff.is_empty() && bar.as_ref().is_none_or(|(_, has_run)| checks_again && !has_run);
-        self.held =
-            if may_try { self.ask_gate(topic).filter(|_| !topic.is_overridden()) } else { None };
-        let is_held = self.held.is_some();
-        self.held.take_if(|_| bar.is_some());
-        self.gate.iter_mut().filter(|_| !is_held).for_each(|gate| gate.clear());
+        let decision = decide(&Situation {
+            standing: &standing,
+            closed_gate: closed_gate.as_deref(),
+            conflict: plan.refused.values().next().map(String::as_str),
+            retry_at: self.retry.as_ref().map(|retry| retry.at),
+            now: service.port.now(),
+        });
 
-        let wants_retry = mended.is_err() || is_held && !knows_past;
-        let mut fates = Fates { wants_retry, ..Fates::default() };
-        if !may_try || is_held {
-            match bar {
-                Some((error, true)) => {
-                    fates.fail(diff.keys(), &format!("{error}{GONE_BACK}"), Cause::Rejected)
-                }
-                Some((error, false)) => {
-                    fates.set_back(diff.keys(), &Setback::Rejected(error), None, &service.folder)
-                }
-                None => fates.pending.extend(diff.keys().cloned()),
+        // The stage's past could make the revision a return, which the gate lets pass.
+        let awaits_past = closed_gate.is_some() && !knows_past;
+        let mut fates = Fates { wants_retry: mended.is_err() || awaits_past, ..Fates::default() };
+        let keys = diff.keys();
+        self.held = None;
+        match decision {
+            Decision::UpToDate => {}
+            Decision::RolledBack(error) => {
+                fates.fail(keys, &format!("{error}{GONE_BACK}"), Cause::Rejected);
             }
-        } else if let Some(reason) = plan.refused.values().next() {
-            fates.fail(
-                diff.keys(),
-                &format!("a revision is applied only as a whole, and {reason}"),
-                Cause::Other,
-            );
-        } else if let Some(retry) = self.retry.as_ref().filter(|it| service.port.now() < it.at) {
-            fates.retry(diff.keys(), retry.at);
-        } else if let Err(reason) = mended.and(service.keep_recorded(&diff, plan).await) {
-            // Not even an override ends this wait, because the machine would have no way back.
-            fates = self.hold(diff.keys(), reason);
-        } else if let Err(reason) =
-            self.announce(&self.new_keys(service, topic), service, topic, last_report).await
-        {
-            fates = self.hold(diff.keys(), reason);
-        } else if let Some(reason) = self.ask_gate_again(service, topic).await {
-            fates = self.hold(diff.keys(), reason);
-        } else if let Err(setback) = self.install(service, topic, plan, &settled).await? {
-            if let Setback::Rejected(error) | Setback::Hung(error) = &setback {
-                let rejection = rejection_of(wanted, &diff, topic, &service.folder, error.clone());
-                // The service is about to start, so a revision that was rejected before gets no further tries.
-                let may_retry = bar.is_none() || service.settings.once;
-                self.on_rejected(service, rejection, may_retry)?;
+            Decision::Rejected(error) => {
+                fates.set_back(keys, &Setback::Rejected(error.into()), None, &service.folder);
             }
-            fates.set_back(
-                diff.keys(),
-                &setback,
-                self.retry.as_ref().map(|it| it.at),
-                &service.folder,
-            );
+            Decision::Blocked(reason) => {
+                self.held = Some(reason.into());
+                fates.pending.extend(keys.cloned());
+            }
+            Decision::Conflict(reason) => {
+                let error = format!("a revision is applied only as a whole, and {reason}");
+                fates.fail(keys, &error, Cause::Other);
+            }
+            Decision::AwaitsRetry(at) => fates.retry(keys, at),
+            Decision::Apply => {
+                match self.prepare(service, topic, &diff, plan, mended, last_report).await {
+                    Err(reason) => fates = self.hold(keys, reason),
+                    Ok(()) => {
+                        let outcome = self.install(service, topic, plan, &settled).await?;
+                        if let Err(setback) = outcome {
+                            self.on_setback(service, topic, wanted, &diff, &standing, &setback)?;
+                            let retry_at = self.retry.as_ref().map(|retry| retry.at);
+                            fates.set_back(keys, &setback, retry_at, &service.folder);
+                        }
+                    }
+                }
+            }
         }
         plan.steps.retain(|key, _| !diff.contains_key(key));
         Ok(fates)
     }
 
+    /// Ends the retries of a revision that a writer has replaced or written again.
+    fn forget_outdated_retry(&mut self, topic: &Topic, wanted: &SetId) {
+        self.retry.take_if(|retry| !retry.rejection.bars(wanted, &topic.changes, topic.written));
+    }
+
+    /// Returns why the revision waits at the gate. The gate counts how often a new revision restarts a wait, so it
+    /// must also learn when no revision waits.
+    fn wait_at_gate(&mut self, standing: &Standing, topic: &mut Topic) -> Option<String> {
+        let reason = if standing.may_be_tried() { self.closed_gate(topic) } else { None };
+        if reason.is_none()
+            && let Some(gate) = &mut self.gate
+        {
+            gate.clear();
+        }
+        reason
+    }
+
+    /// Does what must precede the transaction. After an error, the revision is held, and a later round tries again.
+    /// `mended` says whether the folder's missing files could be written again.
+    async fn prepare(
+        &mut self,
+        service: &mut Service,
+        topic: &mut Topic,
+        diff: &Diff,
+        plan: &Plan,
+        mended: Result<(), String>,
+        last_report: Option<&Report>,
+    ) -> Result<(), String> {
+        // The machine needs a way back. Not even an override ends this wait.
+        let kept = service.keep_recorded(diff, plan).await;
+        mended?;
+        kept?;
+        // With `--deregister`, the cluster must know which changes may be about to kill the machine.
+        let new_keys = self.new_keys(service, topic);
+        self.announce(&new_keys, service, topic, last_report).await?;
+        // The gate must still be open.
+        match self.ask_gate_again(service, topic).await {
+            Some(reason) => Err(reason),
+            None => Ok(()),
+        }
+    }
+
+    /// Runs the transaction, with its check.
     async fn install(
         &mut self,
         service: &mut Service,
@@ -134,16 +174,28 @@ impl Rollout {
         Ok(outcome)
     }
 
-    fn on_rejected(
+    /// The transaction has left the folder as it was. If the check is the reason, this schedules a retry, or else
+    /// stores the rejection, which bars the revision.
+    fn on_setback(
         &mut self,
         service: &mut Service,
-        rejection: Rejection,
-        may_retry: bool,
+        topic: &Topic,
+        wanted: SetId,
+        diff: &Diff,
+        standing: &Standing,
+        setback: &Setback,
     ) -> io::Result<()> {
-        let count = mem::take(&mut self.retry).map_or(0, |it| it.count);
-        let Some(at) = service.next_retry(count).filter(|_| may_retry) else {
-            return Self::reject(service, rejection);
+        let error = match setback {
+            Setback::Rejected(error) | Setback::Hung(error) => error,
+            // These say nothing about the revision.
+            Setback::Unwritten(_) | Setback::Interrupted => return Ok(()),
         };
+        let rejection = rejection_of(wanted, diff, topic, &service.folder, error.clone());
+        let count = self.retry.take().map_or(0, |retry| retry.count);
+        // The service is about to start, so a revision that was rejected before gets no further tries.
+        let may_retry = *standing == Standing::Candidate || service.settings.once;
+        let retry_at = if may_retry { service.next_retry(count) } else { None };
+        let Some(at) = retry_at else { return Self::reject(service, rejection) };
         service
             .folder
             .save(|meta| meta.rejections.retain(|it| it.revision != rejection.revision))?;
@@ -167,7 +219,13 @@ impl Rollout {
     /// moved on meanwhile. So nothing may wait between this and the transaction.
     async fn ask_gate_again(&mut self, service: &mut Service, topic: &mut Topic) -> Option<String> {
         self.listen(service).await;
-        self.ask_gate(topic).filter(|_| !topic.is_overridden())
+        self.closed_gate(topic)
+    }
+
+    /// Why the gate holds the topic's revision, unless an override lets the revision pass.
+    fn closed_gate(&mut self, topic: &mut Topic) -> Option<String> {
+        let reason = self.ask_gate(topic)?;
+        if topic.is_overridden() { None } else { Some(reason) }
     }
 
     /// Whether the gate has opened for the revision that waits, or holds it for another reason.
@@ -198,6 +256,19 @@ impl Rollout {
         let rejection = rejection_of(wanted, &diff, topic, &service.folder, error);
         Self::reject(service, Rejection { has_run: true, was_empty, ..rejection })
     }
+}
+
+/// The stored failure of a revision, unless a writer has lifted it.
+fn barring_failure<'a>(
+    folder: &'a Folder,
+    topic: &Topic,
+    revision: &SetId,
+) -> Option<&'a Rejection> {
+    if !Rule::FailureBarsRevision.holds() {
+        return None;
+    }
+    let mut failures = folder.meta().rejections.iter();
+    failures.find(|failure| failure.bars(revision, &topic.changes, topic.written))
 }
 
 fn wanted<'a>(revision: &'a SetId, topic: &'a Topic) -> Wanted<'a> {
