@@ -7,17 +7,14 @@ mod conditions;
 mod events;
 mod express;
 mod extract;
-mod headers;
 mod health;
 mod history;
 mod json;
 mod keys;
 mod membership;
 mod node;
-mod outage;
 mod publish;
 mod readers;
-mod refusal;
 mod revisions;
 mod rollout;
 mod search;
@@ -25,7 +22,7 @@ mod sse;
 mod status;
 mod token;
 mod topics;
-mod upload;
+mod unknown;
 mod wakeup;
 mod way;
 mod zones;
@@ -39,18 +36,13 @@ use gossiper_net::Gossiper;
 use tokio::task;
 
 pub(crate) use self::express::Express;
-pub(crate) use self::headers::check as check_headers;
-pub(crate) use self::node::READY_TIMEOUT;
-pub(crate) use self::outage::Outage;
-pub(crate) use self::refusal::Refusal;
-pub(crate) use self::sse::HEADERS as STREAM_HEADERS;
-pub(crate) use self::status::Report;
-pub(crate) use self::upload::Upload;
 use self::wakeup::Wakeup;
 use crate::connections::{Exchange, Routes, Server};
 use crate::guard::{self, Guard};
 use crate::lifecycle::Lifecycle;
+use crate::outage::Outage;
 use crate::page;
+use crate::refusal::{self, Refusal};
 
 /// Serves the API until `stop` or until the node has left, and then stops the node.
 pub(crate) async fn serve(
@@ -126,13 +118,13 @@ fn router(
         .route("/v1/caught-up", get(node::caught_up))
         .route("/v1/openapi.json", get(node::openapi))
         .route("/metrics", get(node::metrics).layer(lifecycle.clone()))
-        .fallback(refusal::unknown_path)
-        .method_not_allowed_fallback(refusal::unknown_method)
+        .fallback(unknown::path)
+        .method_not_allowed_fallback(unknown::method)
         .layer(middleware::from_fn_with_state(gossiper.clone(), status::describe))
         .layer(middleware::from_fn_with_state(guard, guard::check))
         // The guard only covers the routes above.
-        .route("/healthz", get(|| async { "ok\n" }).fallback(refusal::unknown_method))
-        .route("/readyz", get(node::ready).layer(lifecycle).fallback(refusal::unknown_method))
+        .route("/healthz", get(|| async { "ok\n" }).fallback(unknown::method))
+        .route("/readyz", get(node::ready).layer(lifecycle).fallback(unknown::method))
         .with_state(gossiper)
 }
 

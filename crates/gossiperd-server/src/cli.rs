@@ -1,6 +1,7 @@
 //! The flags of a node.
 
 mod redis;
+mod retention;
 mod serve;
 pub mod values;
 

@@ -34,7 +34,7 @@ use crate::memory::{self, Account, Lease, Memory, Pool, lock};
 use crate::starting::{HOLD, Starting};
 use crate::tls::Tls;
 use crate::turns::Turns;
-use crate::{redis, system};
+use crate::{redis_counters, system};
 
 /// How long the node waits for a request's headers, or for more of its body. This is hyper's default.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -126,7 +126,7 @@ pub(crate) struct Counters {
     /// Requests and connections that were refused for lack of memory.
     pub(crate) memory_refusals: AtomicU64,
     pub(crate) evictions: AtomicU64,
-    pub(crate) redis: redis::Counters,
+    pub(crate) redis: redis_counters::Counters,
     /// The groups of event streams that exist, and the bytes that they have encoded.
     pub(crate) stream_groups: AtomicU64,
     pub(crate) encoded_bytes: AtomicU64,

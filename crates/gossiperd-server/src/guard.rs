@@ -19,14 +19,14 @@ use gossiperd_api::access::is_local;
 use tokio::sync::watch;
 
 use crate::Failure;
-use crate::api::{Refusal, Upload, check_headers};
 use crate::connections::{Exchange, Warning};
+use crate::headers::{self, FETCH_SITE};
 use crate::memory::Account;
+use crate::refusal::Refusal;
 use crate::secret::warn_if_public;
 use crate::tokens::{Right, Rights, Tokens};
+use crate::upload::Upload;
 
-/// Browsers send this also where they send no `Origin`, such as for an image.
-pub(crate) const FETCH_SITE: &str = "sec-fetch-site";
 const FRAGMENT: &str =
     "has only one line, which makes all of that line a token with all permissions";
 
@@ -196,7 +196,7 @@ impl Caller {
             request.extensions_mut().insert(name.clone());
         }
         let (is_read, upload) = (request.method().is_safe(), Upload::detach(&mut request));
-        let checked = check_headers(&request);
+        let checked = headers::check(&request);
         let responded = async {
             let response = match checked {
                 Ok(()) => {

@@ -10,16 +10,20 @@
 mod api;
 pub mod cli;
 mod connections;
+mod currency;
 mod guard;
+mod headers;
 mod lifecycle;
 mod memory;
 mod metrics;
 mod origins;
+mod outage;
 mod page;
 mod patterns;
 mod redis;
+mod redis_counters;
+mod refusal;
 mod reload;
-mod retention;
 mod rollout;
 pub mod secret;
 pub mod serve;
@@ -28,5 +32,6 @@ mod system;
 mod tls;
 mod tokens;
 mod turns;
+mod upload;
 
 use gossiperd_api::Failure;

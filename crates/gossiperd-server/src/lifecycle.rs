@@ -15,7 +15,7 @@ use gossiperd_process::service;
 use tokio::sync::SetOnce;
 use tokio::time::{sleep, timeout};
 
-use crate::api::Refusal;
+use crate::refusal::Refusal;
 
 /// After this time, a node is ready even if it still lacks history. It never is without the values.
 const CATCH_UP_MAX: Duration = Duration::from_secs(30);

@@ -51,7 +51,7 @@ impl Origin {
         let Some(origin) = origin.filter(|origin| origins.iter().any(|it| origin == it)) else {
             return Self::Other;
         };
-        headers.remove(crate::guard::FETCH_SITE);
+        headers.remove(crate::headers::FETCH_SITE);
         headers.remove(header::ORIGIN);
         Self::Allowed(origin)
     }

@@ -4,7 +4,7 @@
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _, Response};
 
-use crate::api::Refusal;
+use crate::refusal::Refusal;
 
 const HTML: &str = include_str!("page/page.html");
 const STYLE: &str = concat!(include_str!("page/base.css"), include_str!("page/page.css"));

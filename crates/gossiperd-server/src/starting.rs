@@ -13,10 +13,14 @@ use axum::routing::get;
 use tokio::task;
 
 use crate::Failure;
-use crate::api::{READY_TIMEOUT, Refusal, Report, STREAM_HEADERS};
+use crate::currency::Report;
+use crate::headers::EVENT_STREAM;
+use crate::refusal::Refusal;
 
 /// Most starts take far less, and clients wait at least twice as long for a response.
 pub(crate) const HOLD: Duration = Duration::from_secs(5);
+/// How long `/readyz` waits for a node that is catching up. Kubernetes gives a probe one second.
+pub(crate) const READY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a request waits for the node. Scripts use the API as soon as `/healthz` succeeds.
 pub(crate) fn hold(path: &str, usual: Duration) -> Duration {
@@ -59,7 +63,7 @@ impl Starting {
 
 /// A stream that ends at once. Clients connect again after that, but many give up after an error.
 async fn events() -> impl IntoResponse {
-    (STREAM_HEADERS, Report::STARTING.headers(), ": the node is starting\n\n")
+    (EVENT_STREAM, Report::STARTING.headers(), ": the node is starting\n\n")
 }
 
 /// How far the start is.

@@ -13,8 +13,8 @@ use gossiper_net::Author;
 use gossiperd_api::access::{check_sendable, read_text};
 
 use crate::Failure;
-use crate::api::Refusal;
 use crate::patterns::{covers, parts};
+use crate::refusal::Refusal;
 
 mod names;
 

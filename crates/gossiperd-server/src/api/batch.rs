@@ -15,10 +15,10 @@ use gossiperd_api::request::Publishing;
 use tokio::time::sleep;
 
 use super::extract::{IdempotencyKey, Metered, One, Params, Topics};
-use super::headers::check_lines;
 use super::publish::Wait;
-use super::refusal::{Refusal, bad, too_large, unavailable};
-use super::upload::{BODY_MAX, Payload};
+use crate::headers::check_lines;
+use crate::refusal::{Refusal, bad, too_large, unavailable};
+use crate::upload::{BODY_MAX, Payload};
 
 /// The memory of a line besides its payload: a receipt, and its id in the response.
 const LINE_BYTES: usize = 400;

@@ -23,8 +23,8 @@ use super::batch::{Answer, answer, reserve};
 use super::blocking;
 use super::extract::{IdempotencyKey, Metered, One, Params, Topics};
 use super::publish::Wait;
-use super::refusal::{Refusal, bad, too_large, unavailable};
-use super::upload::{BODY_MAX, Payload};
+use crate::refusal::{Refusal, bad, too_large, unavailable};
+use crate::upload::{BODY_MAX, Payload};
 
 /// The writes that are in flight together share a sync of the disk, and take about this much memory.
 const GROUP_BYTES: usize = 4 << 20;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::extract::{Nothing, Params};
 use super::health::health;
-use super::refusal::{Refusal, unavailable};
+use crate::refusal::{Refusal, unavailable};
 
 /// How long a survey waits for members. This is enough for a few hops around the world.
 pub(super) const ANSWER_TIME: Duration = Duration::from_secs(1);

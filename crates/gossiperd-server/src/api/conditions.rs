@@ -8,7 +8,7 @@ use axum::response::{IntoResponse as _, Response};
 use gossiper_net::{Edit, MessageId};
 use gossiperd_api::Code;
 
-use super::refusal::{Refusal, bad};
+use crate::refusal::{Refusal, bad};
 
 /// The content of `If-Match` or `If-None-Match`.
 #[derive(PartialEq, Eq, Debug)]

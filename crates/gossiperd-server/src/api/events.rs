@@ -26,12 +26,12 @@ use self::group::{Group, Groups};
 use self::mailbox::{Direct, mailbox};
 use self::source::{Form, Source};
 use super::extract::{Caller, Metered, One, Params, Patterns, Topics, duration, position};
-use super::outage::Outage;
-use super::refusal::{Refusal, bad};
 use super::sse::Audience;
 use super::status::Reporter;
 use super::{blocking, readers, sse};
 use crate::guard;
+use crate::outage::Outage;
+use crate::refusal::{Refusal, bad};
 
 /// How many streams without a reader look for their beginning at a time. Each takes a thread for that, whose memory no pool counts, and
 /// further threads would only wait for the log's lock.

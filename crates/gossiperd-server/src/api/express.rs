@@ -14,14 +14,14 @@ use gossiper_net::{Gossiper, Topic};
 use percent_encoding::percent_decode_str;
 
 use super::extract::{IdempotencyKey, admit};
-use super::headers::{self, IDEMPOTENCY_OFFSET};
 use super::publish::{id_json, json_response, publish_to};
-use super::refusal::Refusal;
-use super::status::Report;
-use super::upload::read_small;
 use crate::connections::{Exchange, SMALL};
+use crate::currency::Report;
 use crate::guard::{Caller, Guard, interrupted};
+use crate::headers::{self, IDEMPOTENCY_OFFSET};
+use crate::refusal::Refusal;
 use crate::tokens::Right;
+use crate::upload::read_small;
 
 pub(crate) struct Express {
     pub(super) gossiper: Gossiper,

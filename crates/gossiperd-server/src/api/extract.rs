@@ -13,9 +13,9 @@ use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::headers::IDEMPOTENCY_KEY;
-use super::refusal::{Refusal, bad};
 use crate::connections::Exchange;
+use crate::headers::IDEMPOTENCY_KEY;
+use crate::refusal::{Refusal, bad};
 use crate::tokens::{Right, Rights};
 
 /// The library allows 1,024 bytes, and a batch adds line numbers.

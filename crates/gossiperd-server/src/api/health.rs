@@ -6,7 +6,7 @@ use gossiper_net::{Cause, Currency, Gossiper, MEMBER_ADVICE, SEED_ADVICE};
 use gossiperd_api::cluster::Health;
 use gossiperd_api::some_of;
 
-use super::status::Report;
+use crate::currency::Report;
 
 /// The health of each member, including this node, by name.
 pub(super) fn health(gossiper: &Gossiper) -> BTreeMap<String, Health> {

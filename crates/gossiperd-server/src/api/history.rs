@@ -10,8 +10,8 @@ use gossiperd_api::request::HistoryPaging;
 
 use super::extract::{Caller, Metered, One, Params, Topics, position};
 use super::json::{PAGE_MEMORY, Page};
-use super::refusal::{Refusal, bad, unavailable};
 use super::{blocking, readers};
+use crate::refusal::{Refusal, bad, unavailable};
 
 pub(super) async fn page(
     State(gossiper): State<Gossiper>,

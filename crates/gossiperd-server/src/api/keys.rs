@@ -18,9 +18,9 @@ use super::conditions::{instead_of_value, restrict, tagged, unmet};
 use super::extract::{IdempotencyKey, Metered, Nothing, One, Params, Segments, Topics, duration};
 use super::json::{PAGE_MEMORY, Page};
 use super::publish::{Wait, answer};
-use super::refusal::{Refusal, bad, not_found};
 use super::search::Search;
-use super::upload::Payload;
+use crate::refusal::{Refusal, bad, not_found};
+use crate::upload::Payload;
 
 /// How long a read waits for the repair of a damaged value, and how often it looks. Clients give up after
 /// ten seconds.

@@ -12,8 +12,8 @@ use gossiperd_api::request::Leaving;
 
 use super::blocking;
 use super::extract::{Caller, Nothing, Params, Segments};
-use super::refusal::{Refusal, not_found, unavailable};
 use crate::lifecycle::Lifecycle;
+use crate::refusal::{Refusal, not_found, unavailable};
 use crate::tokens::{ALL, Right};
 
 /// How long a node waits for members to confirm any further message. It is a guess.

@@ -20,18 +20,17 @@ use tokio::time::timeout;
 use super::extract::{Caller, Metered, Params, Segments, duration};
 use super::health::health;
 use super::publish::reach_json;
-use super::refusal::{Refusal, bad, unavailable};
 use super::{blocking, sse};
 use crate::connections::Warning;
 use crate::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
+use crate::refusal::{Refusal, bad, unavailable};
+use crate::starting::READY_TIMEOUT;
 
 /// How long `/v1/messages/{id}` collects answers, per hop.
 const HOLDERS_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long `/v1/caught-up` waits by default. nginx gives up after a minute.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long `/readyz` waits for a node that is catching up. Kubernetes gives a probe one second.
-pub(crate) const READY_TIMEOUT: Duration = Duration::from_millis(500);
 /// A stream of members keeps about two copies of each member's name and addresses.
 const MEMBER_BYTES: usize = 1 << 10;
 /// How long a scrape counts topics and readers. Prometheus gives up after ten seconds, and would then

@@ -15,9 +15,9 @@ use gossiperd_api::answer::Sent;
 use gossiperd_api::request::Publishing;
 
 use super::extract::{IdempotencyKey, One, Params, Topics, duration};
-use super::headers::IDEMPOTENCY_OFFSET;
-use super::refusal::{Refusal, bad};
-use super::upload::Payload;
+use crate::headers::IDEMPOTENCY_OFFSET;
+use crate::refusal::{Refusal, bad};
+use crate::upload::Payload;
 
 /// How long a request waits for other nodes, unless it says something else.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,10 +9,10 @@ use gossiperd_api::request::Confirmation;
 
 use super::extract::{Caller, Metered, Nothing, Params, Patterns, Segments, position};
 use super::json::LIST_MEMORY;
-use super::refusal::{Refusal, bad};
-use super::upload::Payload;
 use super::{blocking, blocking_steps, building};
+use crate::refusal::{Refusal, bad};
 use crate::tokens::{ALL, Right, Rights};
+use crate::upload::Payload;
 
 /// Creates the reader if it is new, except for `HEAD`, which must not change anything.
 pub(super) async fn follow(

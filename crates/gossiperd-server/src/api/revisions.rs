@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::building;
 use super::extract::{Metered, One, Params, Segments, Topics};
 use super::json::{PAGE_MEMORY, Page};
-use super::refusal::{Refusal, bad};
+use crate::refusal::{Refusal, bad};
 use crate::rollout::Archive;
 
 #[derive(Deserialize)]

@@ -19,12 +19,12 @@ use serde::Deserialize;
 
 use super::extract::{Caller, Metered, Nothing, One, Params, Segments, Topics, admit};
 use super::json::{PAGE_MEMORY, Page};
-use super::refusal::{Refusal, bad, not_found};
-use super::upload::Payload;
 use super::{blocking, blocking_steps, building};
 use crate::memory::lock;
+use crate::refusal::{Refusal, bad, not_found};
 use crate::rollout::{Archive, look_up, newest_change, values};
 use crate::tokens::Right;
+use crate::upload::Payload;
 
 /// Several times the largest claim of an agent.
 const CLAIM_MAX: usize = 8 << 10;

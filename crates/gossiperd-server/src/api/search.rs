@@ -12,7 +12,7 @@ use gossiperd_api::request::NewestPaging;
 use super::building;
 use super::extract::{Metered, One, Params, Topics, position};
 use super::json::{PAGE_MEMORY, Page};
-use super::refusal::{Refusal, bad};
+use crate::refusal::{Refusal, bad};
 
 /// A page of a search ends after this time, even if it is empty.
 const SEARCH_TIME: Duration = Duration::from_millis(25);

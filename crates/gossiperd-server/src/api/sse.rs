@@ -15,8 +15,8 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use super::extract::duration;
-use super::headers::list;
-use super::refusal::{Refusal, bad};
+use crate::headers::{EVENT_STREAM, list};
+use crate::refusal::{Refusal, bad};
 
 /// The HTML standard advises a comment this often, so that proxies keep the connection.
 const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -25,15 +25,6 @@ const HEARTBEAT_MIN: Duration = Duration::from_secs(1);
 /// JSON allows these in strings, but Python and others take them for the end of a line.
 const LINE_ENDS: [(char, &str); 3] =
     [('\u{85}', r"\u0085"), ('\u{2028}', r"\u2028"), ('\u{2029}', r"\u2029")];
-
-pub(crate) const HEADERS: [(&str, &str); 3] = [
-    // Without a charset, Python's requests decodes text as Latin-1.
-    ("content-type", "text/event-stream; charset=utf-8"),
-    // A proxy that compresses the stream would hold its events back.
-    ("cache-control", "no-cache, no-store, no-transform"),
-    // Without this header, nginx holds events back until it has some kilobytes of them.
-    ("x-accel-buffering", "no"),
-];
 
 /// The kind of client. It matters for heartbeats, and for blocks that only carry a position.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -128,5 +119,5 @@ pub(super) async fn or_heartbeat(
 }
 
 pub(super) fn response(chunks: impl Stream<Item = Bytes> + Send + 'static) -> Response {
-    (HEADERS, Body::from_stream(chunks.map(io::Result::Ok))).into_response()
+    (EVENT_STREAM, Body::from_stream(chunks.map(io::Result::Ok))).into_response()
 }

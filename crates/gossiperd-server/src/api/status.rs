@@ -5,71 +5,21 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::http::header::{CONNECTION, IF_MATCH, IF_NONE_MATCH};
-use axum::http::{HeaderName, HeaderValue, Method};
+use axum::http::{HeaderValue, Method};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use gossiper_net::{ClusterIds, Currency, Gossiper, Status, Statuses};
-use gossiperd_api::event::{self, Event, NodeState};
+use gossiper_net::{ClusterIds, Currency, Gossiper, Statuses};
+use gossiperd_api::event::{self, Event};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::refusal::{Refusal, unavailable};
 use super::sse;
+use crate::currency::Report;
+use crate::refusal::{Refusal, unavailable};
 
 /// How long a read waits for a node's first values. That is longer than a node waits for a first member,
 /// and shorter than the minute after which nginx gives up.
 const VALUES_WAIT: Duration = Duration::from_secs(45);
-
-const STATUS: HeaderName = HeaderName::from_static("gossiper-status");
-const MEMBERS_UP: HeaderName = HeaderName::from_static("gossiper-members-up");
-const MEMBERS: HeaderName = HeaderName::from_static("gossiper-members");
-
-/// The part of a [`Status`] that clients see.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Report {
-    state: Currency,
-    members_up: usize,
-    members: usize,
-    /// Only an isolated node says so.
-    has_been_current: bool,
-}
-
-impl Report {
-    /// For a node that hasn't loaded its data yet.
-    pub(crate) const STARTING: Self =
-        Self { state: Currency::CatchingUp, members_up: 1, members: 1, has_been_current: false };
-
-    pub(super) fn of(gossiper: &Gossiper) -> Self {
-        let Status { state, members_up, members, has_been_current, .. } = gossiper.status();
-        Self {
-            state,
-            members_up,
-            members,
-            has_been_current: has_been_current && state == Currency::Isolated,
-        }
-    }
-
-    pub(super) fn state(self) -> NodeState {
-        match self.state {
-            Currency::CaughtUp => NodeState::CaughtUp,
-            Currency::Isolated => NodeState::Isolated,
-            Currency::CatchingUp => NodeState::CatchingUp,
-        }
-    }
-
-    pub(crate) fn headers(self) -> [(HeaderName, HeaderValue); 3] {
-        [
-            (STATUS, HeaderValue::from_static(self.state().word())),
-            (MEMBERS_UP, number(self.members_up)),
-            (MEMBERS, number(self.members)),
-        ]
-    }
-}
-
-/// In most clusters, the number has one digit, and needs no allocation.
-fn number(number: usize) -> HeaderValue {
-    "0123456789".get(number..=number).map_or_else(|| number.into(), HeaderValue::from_static)
-}
 
 /// Adds the status to a response. It is read first, so the data is at least as current as it says.
 pub(super) async fn describe(

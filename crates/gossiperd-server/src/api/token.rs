@@ -6,7 +6,7 @@ use gossiperd_api::answer::Token;
 use gossiperd_api::request::Permissions;
 
 use super::extract::{Caller, Params, admit};
-use super::refusal::Refusal;
+use crate::refusal::Refusal;
 use crate::tokens::{ALL, Right};
 
 pub(super) async fn describe(

@@ -6,10 +6,11 @@ use gossiper_net::{Gossiper, Usage, literal};
 use gossiperd_api::answer::{self, Pinned, RemovedTopic};
 use gossiperd_api::request::TopicListing;
 
+use super::building;
 use super::extract::{Caller, Metered, Nothing, One, Params, Topics};
 use super::json::{LIST_MEMORY, Page, time_ms};
 use super::search::Search;
-use super::{Refusal, building};
+use crate::refusal::Refusal;
 use crate::rollout::Archive;
 use crate::tokens::{ALL, Right};
 

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use super::cluster::{ANSWER_TIME, silence};
 use super::extract::{Params, Segments};
-use super::refusal::{Refusal, bad, unavailable};
 use super::zones::zones;
+use crate::refusal::{Refusal, bad, unavailable};
 
 /// For this long, clients with the same question get the same answer.
 const SHARED_FOR: Duration = Duration::from_millis(500);

@@ -7,9 +7,9 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, ValueEnum};
 use gossiper_net::{Address, InvalidAddress, Zone};
 
+use super::retention::RetentionArgs;
 use super::{RedisArgs, values};
 use crate::memory;
-use crate::retention::RetentionArgs;
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("store").required(true))]

@@ -20,9 +20,10 @@ use tokio::time::timeout;
 
 use super::CROWDED;
 use super::exchange::{Connection, Exchange};
-use crate::api::{Express, Refusal};
+use crate::api::Express;
 use crate::memory::lock;
 use crate::origins::Origin;
+use crate::refusal::Refusal;
 use crate::starting;
 
 /// Tells clients which parameters and headers they may send. Version 0.4 has no such list.

@@ -15,8 +15,8 @@ use futures_util::StreamExt as _;
 use tokio::time::timeout;
 
 use super::{Shared, Shortcut};
-use crate::api::Refusal;
 use crate::memory::{Account, Holder, Lease, Pool, lock};
+use crate::refusal::Refusal;
 
 /// Bodies of up to this size count toward their request, and never wait for memory.
 pub(crate) const SMALL: usize = 16 << 10;

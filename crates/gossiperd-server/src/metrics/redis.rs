@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::Metrics;
-use crate::redis::{Counters, Cut};
+use crate::redis_counters::{Counters, Cut};
 
 impl Metrics {
     pub(crate) fn redis(&mut self, counters: &Counters, too_old: u64) {

@@ -24,7 +24,7 @@ use gossiperd_api::rollout::{Claim, Fact, Ledger};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::api::Refusal;
+use crate::refusal::Refusal;
 
 /// The largest revision that the cluster keeps. The bytes are those of keys and values.
 const FILES_MAX: usize = 100_000;

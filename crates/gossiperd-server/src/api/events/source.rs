@@ -10,12 +10,12 @@ use gossiper_net::{Follower, Update};
 use gossiperd_api::event::{Event, Resumed, Truncated};
 
 use crate::api::json::{message_json, removal_json};
-use crate::api::outage::Outage;
 use crate::api::sse::{self, Audience};
 use crate::api::status::{NoticeKey, Reporter};
 use crate::api::wakeup::Wakeup;
 use crate::connections::SMALL;
 use crate::memory::Account;
+use crate::outage::Outage;
 
 /// A bookmark of up to this length, which names about four publishers, comes with every message. So does
 /// a longer one while the stream leaves out messages that the client has read at another node.

@@ -16,14 +16,14 @@ use gossiper_net::Gossiper;
 use gossiperd_api::{Code, PAYLOAD_MAX};
 use tokio::time::{Instant, timeout_at};
 
-use super::headers::list;
-use super::refusal::{Refusal, bad, too_large, unavailable};
 use crate::connections::{Exchange, Leased, SILENCE_MAX, SMALL};
+use crate::headers::list;
 use crate::memory::lock;
+use crate::refusal::{Refusal, bad, too_large, unavailable};
 
 /// The largest batch. Up to this size, a client whose request is refused can also finish, and then
 /// learns why.
-pub(super) const BODY_MAX: usize = gossiperd_api::changes::BATCH_BYTES_MAX;
+pub(crate) const BODY_MAX: usize = gossiperd_api::changes::BATCH_BYTES_MAX;
 /// A whole body may take this long, which is enough for the largest message at 14 kbit/s.
 const BODY_TIME_MAX: Duration = Duration::from_secs(600);
 /// A gzip decoder has a window, a buffer, and a header with up to three fields of 64 KiB.
@@ -136,7 +136,7 @@ fn unreadable(error: &(dyn Error + 'static)) -> Refusal {
 }
 
 /// A whole body of at most `MAX` bytes, decompressed. Its memory is accounted for until it is dropped.
-pub(super) struct Payload<const MAX: usize = PAYLOAD_MAX>(pub(super) Bytes);
+pub(crate) struct Payload<const MAX: usize = PAYLOAD_MAX>(pub(crate) Bytes);
 
 impl<const MAX: usize> FromRequest<Gossiper> for Payload<MAX> {
     type Rejection = Refusal;
@@ -209,7 +209,7 @@ async fn read(chunks: &mut Chunks, max: usize, exchange: &Exchange) -> Result<By
 }
 
 /// Reads a body of known length, for whose memory the caller has accounted.
-pub(super) async fn read_small(body: Body) -> Result<Bytes, Refusal> {
+pub(crate) async fn read_small(body: Body) -> Result<Bytes, Refusal> {
     let (mut chunks, mut body) = (Chunks::new(body, false), Vec::new());
     let length = chunks.length.unwrap_or_default() as usize;
     while let Some(chunk) = chunks.next().await? {

@@ -24,7 +24,7 @@ impl Outage {
     }
 
     /// Why the node may be missing messages of other members right now.
-    pub(super) fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<String> {
         let error = self.gossiper.storage_error().filter(|_| self.gossiper.members().len() > 1)?;
         Some(format!("the node can't store messages: {error}"))
     }

@@ -1,13 +1,25 @@
-//! Refuses requests whose headers ask for something that the node would silently not do.
+//! The headers that several modules know, and a check that refuses those which the node would silently ignore.
 
 use axum::extract::Request;
 use axum::http::header::{CONTENT_TYPE, EXPECT, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 
-use super::refusal::{Refusal, bad};
+use crate::refusal::{Refusal, bad};
 
-pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-pub(super) const IDEMPOTENCY_OFFSET: HeaderName = HeaderName::from_static("idempotency-offset");
+pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+pub(crate) const IDEMPOTENCY_OFFSET: HeaderName = HeaderName::from_static("idempotency-offset");
+/// Browsers send this also where they send no `Origin`, such as for an image.
+pub(crate) const FETCH_SITE: &str = "sec-fetch-site";
+
+/// The headers of a response with server-sent events.
+pub(crate) const EVENT_STREAM: [(&str, &str); 3] = [
+    // Without a charset, Python's requests decodes text as Latin-1.
+    ("content-type", "text/event-stream; charset=utf-8"),
+    // A proxy that compresses the stream would hold its events back.
+    ("cache-control", "no-cache, no-store, no-transform"),
+    // Without this header, nginx holds events back until it has some kilobytes of them.
+    ("x-accel-buffering", "no"),
+];
 
 /// Two different values of one of these would leave the choice to the node.
 const SINGLE: [&str; 4] =
@@ -72,7 +84,7 @@ fn names_key(path: &str) -> bool {
 }
 
 /// A batch is split at each byte 10. That would cut these types into meaningless pieces.
-pub(super) fn check_lines(headers: &HeaderMap) -> Result<(), Refusal> {
+pub(crate) fn check_lines(headers: &HeaderMap) -> Result<(), Refusal> {
     let kind = list(headers, &CONTENT_TYPE).concat().replace('"', "");
     let reason = if kind.starts_with("multipart/") {
         "send the lines themselves instead of a form, as `curl --data-binary @FILE` does"
@@ -85,7 +97,7 @@ pub(super) fn check_lines(headers: &HeaderMap) -> Result<(), Refusal> {
 }
 
 /// The items of all headers with this name, in lower case (RFC 9110, section 5.6.1).
-pub(super) fn list(headers: &HeaderMap, name: &HeaderName) -> Vec<String> {
+pub(crate) fn list(headers: &HeaderMap, name: &HeaderName) -> Vec<String> {
     let items = headers.get_all(name).iter().flat_map(|it| it.as_bytes().split(|&it| it == b','));
     let items = items.map(<[u8]>::trim_ascii).filter(|item| !item.is_empty());
     items.take(16).map(|item| String::from_utf8_lossy(item).to_ascii_lowercase()).collect()

@@ -3,15 +3,15 @@
 use std::io;
 
 use axum::Json;
+use axum::http::StatusCode;
 use axum::http::header::ACCEPT_ENCODING;
-use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use gossiper_net::{PublishError, ReaderError};
 use gossiperd_api::{Code, ErrorBody};
 
 /// An error in words, with its status.
 pub(crate) struct Refusal {
-    pub(super) status: StatusCode,
+    pub(crate) status: StatusCode,
     pub(crate) reason: String,
     code: Option<Code>,
 }
@@ -37,19 +37,19 @@ impl IntoResponse for Refusal {
     }
 }
 
-pub(super) fn bad(error: impl ToString) -> Refusal {
+pub(crate) fn bad(error: impl ToString) -> Refusal {
     Refusal::new(StatusCode::BAD_REQUEST, error.to_string())
 }
 
-pub(super) fn unavailable(error: impl ToString) -> Refusal {
+pub(crate) fn unavailable(error: impl ToString) -> Refusal {
     Refusal::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 
-pub(super) fn not_found(error: impl ToString) -> Refusal {
+pub(crate) fn not_found(error: impl ToString) -> Refusal {
     Refusal::new(StatusCode::NOT_FOUND, error.to_string())
 }
 
-pub(super) fn too_large(error: impl ToString) -> Refusal {
+pub(crate) fn too_large(error: impl ToString) -> Refusal {
     Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, error.to_string())
 }
 
@@ -97,31 +97,5 @@ impl From<ReaderError> for Refusal {
             ReaderError::Pattern(_) => bad(error),
             _ => unavailable(error),
         }
-    }
-}
-
-pub(super) async fn unknown_path(uri: Uri) -> Refusal {
-    not_found(format!("the API has no {}: {}", uri.path(), hint(uri.path())))
-        .with(Code::UnknownRoute)
-}
-
-pub(super) async fn unknown_method(method: Method, uri: Uri) -> Refusal {
-    let reason = format!("{} doesn't take {method}: {}", uri.path(), hint(uri.path()));
-    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, reason)
-}
-
-/// The likely mistake in a request that has no route.
-fn hint(path: &str) -> &'static str {
-    match &Vec::from_iter(path.split('/').skip(1))[..] {
-        ["v1", "messages" | "batch" | "keys"]
-        | ["v1", "topics", "messages" | "events" | "batch" | "keys"] => {
-            "the topic is missing; URLs can't carry the names . and .."
-        }
-        ["v1", "topics", _, "keys", ""] => "the key has no name",
-        ["v1", "topics", _, part, _, ..] if *part != "keys" => {
-            "write a slash in a topic's name as %2F"
-        }
-        [_, rest @ ..] if rest.contains(&"v1") => "leave the path out of the node's URL",
-        _ => "/v1/openapi.json lists all requests",
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use gossiper_net::{Builder, Retention};
 
+use super::values;
 use crate::Failure;
-use crate::cli::values;
 use crate::patterns::{covers, parts};
 
 const FOREVER: &str = "forever";
