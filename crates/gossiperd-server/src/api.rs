@@ -35,7 +35,7 @@ use axum::{Extension, Router, middleware};
 use gossiper_net::Gossiper;
 use tokio::task;
 
-pub(crate) use self::express::Express;
+use self::express::Express;
 use self::wakeup::Wakeup;
 use crate::connections::{Exchange, Routes, Server};
 use crate::guard::{self, Guard};
@@ -53,11 +53,11 @@ pub(crate) async fn serve(
     stop: impl Future<Output = ()>,
 ) {
     let outage = Arc::new(Outage::new(gossiper.clone()));
-    let express = Some(Express { gossiper: gossiper.clone(), guard: guard.clone() });
+    let express = Express { gossiper: gossiper.clone(), guard: guard.clone() };
     let changes = changes::InFlight::default();
     let router =
         router(gossiper.clone(), guard, lifecycle.clone(), outage.clone(), changes.clone());
-    server.route(Routes { router, express });
+    server.route(Routes { router, bypass: Some(Box::new(express)) });
     tokio::select! {
         () = outage.watch() => {}
         () = stop => {}

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-pub(crate) use self::dispatch::Routes;
+pub(crate) use self::dispatch::{Answer, Bypass, Routes};
 use self::exchange::Connection;
 pub(crate) use self::exchange::{Exchange, Leased, SMALL, WAIT_MAX};
 pub(crate) use self::shortcut::{Shortcut, Written};

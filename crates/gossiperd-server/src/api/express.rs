@@ -3,11 +3,12 @@
 //! This path refuses no request for its headers. It asks the router's own checks, and leaves a request to the router
 //! unless all of them pass.
 
+use std::mem;
 use std::sync::Arc;
 
 use axum::body::HttpBody as _;
 use axum::extract::Request;
-use axum::http::header::CONTENT_ENCODING;
+use axum::http::header::{CONNECTION, CONTENT_ENCODING};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use gossiper_net::{Gossiper, Topic};
@@ -15,7 +16,7 @@ use percent_encoding::percent_decode_str;
 
 use super::extract::{IdempotencyKey, admit};
 use super::publish::{id_json, json_response, publish_to};
-use crate::connections::{Exchange, SMALL};
+use crate::connections::{Answer, Bypass, Exchange, SMALL};
 use crate::currency::Report;
 use crate::guard::{Caller, Guard, interrupted};
 use crate::headers::{self, IDEMPOTENCY_OFFSET};
@@ -23,13 +24,13 @@ use crate::refusal::Refusal;
 use crate::tokens::Right;
 use crate::upload::read_small;
 
-pub(crate) struct Express {
+pub(super) struct Express {
     pub(super) gossiper: Gossiper,
     pub(super) guard: Guard,
 }
 
 /// A request that has passed all checks, and whose body may still be on its way.
-pub(crate) struct Admitted {
+struct Admitted {
     caller: Caller,
     topic: Topic,
     key: IdempotencyKey,
@@ -37,9 +38,22 @@ pub(crate) struct Admitted {
     length: usize,
 }
 
+impl Bypass for Express {
+    fn answer(&self, request: &mut Request, exchange: &Arc<Exchange>) -> Option<Answer> {
+        let admitted = self.admit(request)?;
+        let (request, exchange) = (mem::take(request), exchange.clone());
+        Some(match admitted.reserve(&exchange) {
+            Ok(()) => Box::pin(admitted.publish(request, exchange)),
+            Err(refusal) => {
+                Box::pin(exchange.finish(([(CONNECTION, "close")], refusal).into_response()))
+            }
+        })
+    }
+}
+
 impl Express {
     /// `None` leaves a request to the router.
-    pub(crate) fn admit(&self, request: &Request) -> Option<Admitted> {
+    fn admit(&self, request: &Request) -> Option<Admitted> {
         let (uri, headers) = (request.uri(), request.headers());
         let name = uri.path().strip_prefix("/v1/topics/")?.strip_suffix("/messages")?;
         let length = request.body().size_hint().exact().filter(|&it| it <= SMALL as u64)?;
@@ -71,13 +85,13 @@ impl Express {
 
 impl Admitted {
     /// Makes the client's token pay for the request and its body.
-    pub(crate) fn reserve(&self, exchange: &Exchange) -> Result<(), Refusal> {
+    fn reserve(&self, exchange: &Exchange) -> Result<(), Refusal> {
         self.caller.assign(exchange)?;
         exchange.try_grow(self.length)
     }
 
     /// Like every request, this one ends when the permissions of its token change.
-    pub(crate) fn publish(
+    fn publish(
         self,
         request: Request,
         exchange: Arc<Exchange>,

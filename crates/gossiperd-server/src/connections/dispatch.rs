@@ -20,7 +20,6 @@ use tokio::time::timeout;
 
 use super::CROWDED;
 use super::exchange::{Connection, Exchange};
-use crate::api::Express;
 use crate::memory::lock;
 use crate::origins::Origin;
 use crate::refusal::Refusal;
@@ -30,16 +29,25 @@ use crate::starting;
 const FEATURES: HeaderValue =
     HeaderValue::from_static("status, conditions, history, prefix, resume, renewals");
 
+/// The response to a request, once it is ready.
+pub(crate) type Answer = BoxFuture<'static, Result<Response, Refusal>>;
+
+/// Answers some requests without the router.
+pub(crate) trait Bypass: Send + Sync {
+    /// Takes the request and answers it, or returns `None` and leaves the request to the router.
+    fn answer(&self, request: &mut Request, exchange: &Arc<Exchange>) -> Option<Answer>;
+}
+
 /// The handlers of a server's requests.
 pub(crate) struct Routes {
     pub(crate) router: Router,
     /// Only a running node has this.
-    pub(crate) express: Option<Express>,
+    pub(crate) bypass: Option<Box<dyn Bypass>>,
 }
 
 impl From<Router> for Routes {
     fn from(router: Router) -> Self {
-        Self { router, express: None }
+        Self { router, bypass: None }
     }
 }
 
@@ -78,8 +86,8 @@ fn respond(
     connection: &Connection,
     exchange: Result<Arc<Exchange>, Refusal>,
     origin: &Origin,
-    request: Request,
-) -> BoxFuture<'static, Result<Response, Refusal>> {
+    mut request: Request,
+) -> Answer {
     if let Some(preflight) = origin.preflight(&request) {
         return Box::pin(ready(Ok(preflight)));
     }
@@ -93,15 +101,9 @@ fn respond(
         Err(refusal) => return Box::pin(ready(Err(refusal))),
     };
     let routes = connection.shared.routes.borrow();
-    let Some(admitted) = routes.as_ref().and_then(|it| it.express.as_ref()?.admit(&request)) else {
-        return Box::pin(route(request, exchange));
-    };
-    match admitted.reserve(&exchange) {
-        Ok(()) => Box::pin(admitted.publish(request, exchange)),
-        Err(refusal) => {
-            Box::pin(exchange.finish(([(CONNECTION, "close")], refusal).into_response()))
-        }
-    }
+    let bypass = routes.as_ref().and_then(|routes| routes.bypass.as_ref());
+    let answer = bypass.and_then(|bypass| bypass.answer(&mut request, &exchange));
+    answer.unwrap_or_else(|| Box::pin(route(request, exchange)))
 }
 
 /// Adds the headers of every response, and counts errors.
