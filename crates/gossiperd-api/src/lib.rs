@@ -1,4 +1,9 @@
-//! The types of the HTTP API, which are all that the server and the client have in common.
+//! The types of the HTTP API, and the rules of rollouts. The server and the client have nothing else in common.
+//!
+//! Most of the code is in [`rollout`], which has no I/O. It defines the agents' reports, and decides which agent has
+//! applied a change, which failures hold a revision, and which revisions the cluster keeps.
+//!
+//! The other modules are the API's types, for which these rules hold:
 //!
 //! - A node refuses a request with an unknown parameter. A reader skips the unknown fields of an answer.
 //! - A field of an answer is optional only if some release omits it.
