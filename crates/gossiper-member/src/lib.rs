@@ -90,7 +90,7 @@
 //! | Which settings do topics have? | `model/retention.rs` |
 //! | When does a message expire, and which one is evicted next? | `log/index/topic.rs` |
 //! | When does a tick look at a topic, and with which settings? | `log/index/topics.rs` |
-//! | Which topic gives way when space runs out? | `log/index/space.rs`, `log/write/space.rs` |
+//! | Which topic gives way when space runs out? | `log/index/eviction.rs`, `log/write/space.rs` |
 //! | How much history fits into memory? | `log/index/room.rs`, `log/write/memory.rs` |
 //! | How old is a message? | `log/index/age.rs` |
 //! | Which change of a key wins, and how long is it kept? | `log/index/changes.rs` |

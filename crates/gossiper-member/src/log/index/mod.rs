@@ -25,6 +25,7 @@ pub(super) mod changes;
 pub(super) mod coverage;
 pub(super) mod damage;
 pub(super) mod entry;
+mod eviction;
 mod fetch;
 mod footprint;
 pub(super) mod history;

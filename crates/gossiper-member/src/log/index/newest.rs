@@ -1,4 +1,4 @@
-//! Finds the newest messages of the whole log, which [eviction](super::space) spares.
+//! Finds the newest messages of the whole log, which [eviction](super::eviction) spares.
 //!
 //! Messages count by the time of their publication, and not by their arrival. Otherwise, the history that a node fetches
 //! after a partition would take the place of the orders of the last second.

@@ -51,7 +51,7 @@ use missed::Outlook;
 ///
 /// - Offsets and positions only rise, also across restarts. The staged positions are in rising order.
 /// - Readers see an entry only after it is written, and a change of a key only after it is synced. The one
-///   exception is in `space.rs`, for a volume that hidden messages have filled.
+///   exception is in `space/full_volume.rs`, for a volume that hidden messages have filled.
 /// - A write that fails loses nothing: its entries stay, and the next commit tries again.
 /// - Before a segment is deleted, the notes have everything that only its entries said.
 /// - A message that is given up stays so after a restart. The notes say that only after they have its notice.
