@@ -1,12 +1,34 @@
 //! Chooses the messages that a full node evicts.
+//!
+//! The writer asks for an eviction when the log exceeds its total limit (`write/space.rs`), when the index outgrows its
+//! memory (`write/memory.rs`), and when a write finds the volume full (`write/space/full_volume.rs`). In each case, it
+//! names a size, and messages go in this order until the rest fits:
+//!
+//! 1. Short-lived messages go, until they fit into the space that the lasting ones leave. They may always keep a tenth.
+//!    They are ranked apart, because very many small channels would otherwise push out the history of every larger topic.
+//! 2. Lasting messages go, until they fit into the rest.
+//!
+//! Within each of the two kinds, the largest topics give way. The *fair size* is the size to which those topics must
+//! shrink so that all topics fit. For example, topics of 100, 90, 80, and 3 bytes fit into 203 bytes at a fair size of 66.
+//!
+//! 1. Each topic loses its oldest messages, as long as it still has the fair size without them.
+//! 2. That leaves topics which exceed the fair size by a part of one message. Those messages go one by one, the oldest
+//!    first, and only as many as must.
+//!
+//! [Pinned](super::space::Pinned) data never goes. A topic is also *spared* once it has only lasting messages left that
+//! are among the [newest](super::newest) of the whole log. The other topics then share less, at a lower fair size.
+//! Without that rule, the fair size beside very many topics would be a few messages, and a burst would be gone before its
+//! readers have seen it.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::mem;
 use std::sync::Arc;
 
+use super::footprint::Weights;
 use super::newest::Newest;
-use super::sizes::{Measure, Ranking, Scale};
+use super::sizes::{Age, Measure, Ranking, Scale};
+use super::timeline::Item;
 use super::topic::{Life, Topic};
 use super::{Freed, Index, Log};
 use crate::model::time::LogTime;
@@ -49,8 +71,9 @@ impl Log {
             return Freed::default();
         }
         let long = index.ranking(scale, Life::Long).bytes();
-        let short_lived = index.shrink(scale, Life::Short, short_lived_max(max, long), now);
-        index.shrink(scale, Life::Long, max.saturating_sub(short_lived), now);
+        let short_max = short_lived_max(max, long);
+        let short = Eviction::new(scale, Life::Short, short_max, now).run(&mut index);
+        Eviction::new(scale, Life::Long, max.saturating_sub(short), now).run(&mut index);
         mem::take(&mut index.messages.removed)
     }
 }
@@ -60,85 +83,161 @@ pub(super) fn short_lived_max(max: u64, long: u64) -> u64 {
     max.saturating_sub(long).max(max / SHORT_LIVED_PARTS)
 }
 
-impl Index {
-    /// Evicts messages of one kind until they have at most `max` bytes. Returns how many they have then.
-    fn shrink(&mut self, scale: Scale, life: Life, max: u64, now: LogTime) -> u64 {
-        let mut spared = Spared::default();
-        if life == Life::Long && self.ranking(scale, life).bytes() > max {
-            spared.newest = self.newest_messages(scale, max);
+/// What happens to the oldest message of a topic that exceeds the fair size.
+enum Decision {
+    /// The topic has the fair size even without this message, so the message goes.
+    Evict,
+    /// Without this message, the topic would fall below the fair size. The message goes only if the space requires that,
+    /// and after the older such messages of other topics.
+    Defer,
+    /// The topic has only the newest messages of the log left, and keeps them.
+    Spare,
+}
+
+/// One eviction among the messages of one kind.
+struct Eviction {
+    scale: Scale,
+    life: Life,
+    /// How many bytes those messages may have in the end, including the spared ones.
+    max: u64,
+    now: LogTime,
+    /// These topics are out of the ranking until the eviction ends. Short-lived messages are never spared.
+    spared: Spared,
+}
+
+impl Eviction {
+    fn new(scale: Scale, life: Life, max: u64, now: LogTime) -> Self {
+        Self { scale, life, max, now, spared: Spared::default() }
+    }
+
+    /// Evicts until the messages fit. Returns how many bytes they have then.
+    fn run(mut self, index: &mut Index) -> u64 {
+        if self.life == Life::Long && !self.fits(index) {
+            self.spared.newest = index.newest_messages(self.scale, self.max);
         }
-        // A topic that is spared leaves less for the others, so the fair size falls.
-        let mut before = u64::MAX;
-        while let bytes = self.ranking(scale, life).bytes()
-            && bytes + spared.bytes > max
-            && bytes < mem::replace(&mut before, bytes)
-        {
-            self.cut_to_fair_size(scale, life, max, &mut spared, now);
+        // A topic that is spared leaves less for the others, so the fair size falls, and another round follows.
+        while !self.fits(index) {
+            let before = self.ranking(index).bytes();
+            let fair = self.ranking(index).fair_size(self.max - self.spared.bytes);
+            self.cut_to_fair_size(index, fair);
+            self.evict_deferred(index, fair);
+            let has_progressed = self.ranking(index).bytes() < before;
+            if !has_progressed {
+                break;
+            }
         }
-        for (name, measure) in spared.topics {
-            self.topics.sizes(scale).put_back(&name, measure);
+        for (name, measure) in mem::take(&mut self.spared.topics) {
+            index.topics.sizes(self.scale).put_back(&name, measure);
         }
-        let bytes = self.ranking(scale, life).bytes();
-        debug_assert!(bytes <= max, "each round evicts a message, or spares a topic");
+        let bytes = self.ranking(index).bytes();
+        debug_assert!(bytes <= self.max, "each round evicts a message, or spares a topic");
         bytes
     }
 
-    fn cut_to_fair_size(
-        &mut self,
-        scale: Scale,
-        life: Life,
-        max: u64,
-        spared: &mut Spared,
-        now: LogTime,
-    ) {
-        let fair = self.ranking(scale, life).fair_size(max - spared.bytes);
-        // First, each topic loses the messages that lie wholly above the fair size.
-        for name in self.ranking(scale, life).wholly_above(fair) {
-            self.count_steps(1);
-            if self.spare(&name, scale, spared) {
-                continue;
-            }
-            let weights = self.topics.weights(&name);
-            self.change_topic(&name, now, |topic, fx| {
-                while scale.size(topic, weights, life, None) > fair
-                    && let Some(oldest) = topic.oldest_evictable(life, fx)
-                    && scale.size(topic, weights, life, Some(oldest)) >= fair
-                    && !spared.includes(topic, scale.size(topic, weights, life, None))
-                {
-                    topic.evict_oldest(life, fx);
-                }
-            });
-            self.spare(&name, scale, spared);
-        }
-        // The others are above it by a part of one message. Only the oldest of those must go.
-        let oldest_of = |ranking: &Ranking, size| Some(Reverse((ranking.oldest_of(size)?, size)));
-        let ranking = self.ranking(scale, life);
-        let mut turns: BinaryHeap<_> =
-            ranking.sizes_above(fair).filter_map(|size| oldest_of(ranking, size)).collect();
-        while self.ranking(scale, life).bytes() + spared.bytes > max
-            && let Some(Reverse(((_, name), size))) = turns.pop()
-        {
-            self.count_steps(1);
-            if !self.spare(&name, scale, spared) {
-                self.change_topic(&name, now, |topic, fx| topic.evict_oldest(life, fx));
-            }
-            let next = oldest_of(self.ranking(scale, life), size);
-            turns.extend(next.filter(|Reverse(((_, next), _))| *next != name));
+    fn ranking<'a>(&self, index: &'a mut Index) -> &'a Ranking {
+        index.ranking(self.scale, self.life)
+    }
+
+    fn fits(&self, index: &mut Index) -> bool {
+        self.ranking(index).bytes() + self.spared.bytes <= self.max
+    }
+
+    fn decide(&self, topic: &Topic, weights: Weights, oldest: Item, fair: u64) -> Decision {
+        let size = self.scale.size(topic, weights, self.life, None);
+        let size_without_oldest = self.scale.size(topic, weights, self.life, Some(oldest));
+        if self.spared.includes(topic, size) {
+            Decision::Spare
+        } else if size_without_oldest < fair {
+            Decision::Defer
+        } else {
+            Decision::Evict
         }
     }
 
-    /// Sets a topic aside if eviction must spare it. Returns whether it has.
-    fn spare(&mut self, name: &Arc<str>, scale: Scale, spared: &mut Spared) -> bool {
-        let (topic, weights) =
-            (self.topics.get(name).expect("it is ranked"), self.topics.weights(name));
-        let size = scale.size(topic, weights, Life::Long, None);
-        if !spared.includes(topic, size) {
-            return false;
+    /// Takes from each topic the messages that lie wholly above the fair size.
+    fn cut_to_fair_size(&mut self, index: &mut Index, fair: u64) {
+        for name in self.ranking(index).wholly_above(fair) {
+            index.count_steps(1);
+            if !self.must_spare(index, &name) {
+                self.cut_topic(index, &name, fair);
+            }
+            // The cut may have left only the newest messages.
+            if self.must_spare(index, &name) {
+                self.set_aside(index, name);
+            }
         }
-        let measure = Measure::of(topic, weights, scale);
-        self.topics.sizes(scale).set_aside(name, measure);
-        spared.topics.push((name.clone(), measure));
-        spared.bytes += size;
-        true
+    }
+
+    fn cut_topic(&self, index: &mut Index, name: &Arc<str>, fair: u64) {
+        let weights = index.topics.weights(name);
+        index.change_topic(name, self.now, |topic, effects| {
+            while self.scale.size(topic, weights, self.life, None) > fair {
+                let Some(oldest) = topic.oldest_evictable(self.life, effects) else { break };
+                match self.decide(topic, weights, oldest, fair) {
+                    Decision::Evict => topic.evict_oldest(self.life, effects),
+                    Decision::Defer | Decision::Spare => break,
+                }
+            }
+        });
+    }
+
+    /// Evicts the [deferred](Decision::Defer) messages, the oldest first, until the rest fits.
+    fn evict_deferred(&mut self, index: &mut Index, fair: u64) {
+        // The ranking orders the topics of one size by age. So the queue needs only the first topic of each size.
+        let ranking = self.ranking(index);
+        let first_turns =
+            ranking.sizes_above(fair).filter_map(|size| Turn::first_of(ranking, size));
+        let mut turns = BinaryHeap::from_iter(first_turns.map(Reverse));
+        while !self.fits(index) {
+            let Some(Reverse(Turn { topic: name, size, .. })) = turns.pop() else { break };
+            index.count_steps(1);
+            if self.must_spare(index, &name) {
+                self.set_aside(index, name.clone());
+            } else {
+                index.change_topic(&name, self.now, |topic, effects| {
+                    topic.evict_oldest(self.life, effects);
+                });
+            }
+            // A topic whose size has stayed the same gets no second turn in this round.
+            if let Some(next) = Turn::first_of(self.ranking(index), size)
+                && next.topic != name
+            {
+                turns.push(Reverse(next));
+            }
+        }
+    }
+
+    fn must_spare(&self, index: &Index, name: &str) -> bool {
+        let topic = index.topics.get(name).expect("it is ranked");
+        let size = self.scale.size(topic, index.topics.weights(name), Life::Long, None);
+        self.spared.includes(topic, size)
+    }
+
+    /// Takes a spared topic out of the ranking.
+    fn set_aside(&mut self, index: &mut Index, name: Arc<str>) {
+        let topic = index.topics.get(&name).expect("it is ranked");
+        let weights = index.topics.weights(&name);
+        let measure = Measure::of(topic, weights, self.scale);
+        self.spared.bytes += self.scale.size(topic, weights, Life::Long, None);
+        index.topics.sizes(self.scale).set_aside(&name, measure);
+        self.spared.topics.push((name, measure));
+    }
+}
+
+/// A topic's turn to lose its deferred message. Turns compare by their fields in this order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Turn {
+    /// The age of the message.
+    age: Age,
+    topic: Arc<str>,
+    /// The size of the topic.
+    size: u64,
+}
+
+impl Turn {
+    /// The earliest turn among the topics of one size.
+    fn first_of(ranking: &Ranking, size: u64) -> Option<Self> {
+        let (age, topic) = ranking.oldest_of(size)?;
+        Some(Self { age, topic, size })
     }
 }

@@ -15,7 +15,10 @@ use super::topics::Topics;
 
 /// The newest messages get one in so many parts of a space.
 const NEWEST_PARTS: u64 = 10;
-/// A search walks over the newest messages, so its result lasts until one in so many parts of their share has come or gone.
+/// A search walks over all of the newest messages, which is too slow for each tick. So its result lasts until one in so
+/// many parts of their share has come or gone. With a space of 800 MB, the share is 80 MB, and the next search is due
+/// after 10 MB of changes. Searches thus walk over about eight bytes for each byte that changes, and the spared messages
+/// are off by about an eighth of their share.
 const LASTS_PARTS: u64 = 8;
 /// One step of a search takes at most one in so many parts of what the search has taken from the same run.
 const STEP_PARTS: u64 = 16;

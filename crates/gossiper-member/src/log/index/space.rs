@@ -1,13 +1,7 @@
 //! How topics share a space of the node: its volume, its total limit, or its [memory](super::room).
 //!
-//! Messages can be evicted, and [pinned](Pinned) data can't. Both are shared by max-min fairness: the
+//! Messages can be [evicted](super::eviction), and [pinned](Pinned) data can't. Both are shared by max-min fairness: the
 //! largest topics give way, and a topic below the [fair size](super::sizes::Histogram::fair_size) is left alone.
-//!
-//! Beside very many topics, the fair size is a few messages, and a burst would be gone before its readers have seen it. So
-//! eviction spares the [newest](super::newest) messages of the whole log, which take about a tenth of the space.
-//!
-//! Short-lived messages are ranked apart, because very many small channels would otherwise push out the history
-//! of every larger topic. They get the space that other messages leave, and at least [a share](short_lived_max).
 
 use std::collections::BTreeMap;
 use std::iter::Sum;

@@ -139,12 +139,14 @@ impl<P> Worker<P> {
             self.compact_some();
             result = self.writer.commit();
         }
-        while is_full(&result)
-            && let bytes = self.writer.log().bytes()
-            && let gone = self.writer.make_room()
+        while is_full(&result) {
+            let bytes_before = self.writer.log().bytes();
+            let gone = self.writer.make_room();
             // An expired value gives up its payload, but not its place.
-            && (!gone.evicted.is_empty() || self.writer.log().bytes() < bytes)
-        {
+            let has_freed = !gone.evicted.is_empty() || self.writer.log().bytes() < bytes_before;
+            if !has_freed {
+                break;
+            }
             self.forget(gone);
             self.compact_some();
             result = self.writer.commit();

@@ -7,40 +7,85 @@ use crate::log::write::{Gone, Writer};
 /// How many files' worth of messages are removed on a full volume while no new one fits.
 const EVICTED_FILES_MAX: u64 = 3;
 
+/// Whether eviction can free space on a full volume. If it can't, the messages stay, and the write fails.
+enum Decision {
+    /// Another program has filled the volume, and would take the freed space, too.
+    KeepForOtherFiles,
+    /// [Several files](EVICTED_FILES_MAX) of messages are evicted, and still nothing fits. For example, a snapshot of the
+    /// volume holds their space.
+    KeepAfterFutileEviction,
+    /// A backup links to the log's files, so deleting those frees nothing.
+    KeepForBackup,
+    /// Keys fill the volume, and the few messages among them free no file.
+    KeepAmongKeys,
+    Evict,
+}
+
 impl Writer {
-    /// On a full volume, removes messages until the room of a file can be given back. If that doesn't
-    /// help, the messages stay. For example, the room can belong to a snapshot of the volume, too.
+    /// On a full volume, evicts messages until compaction can give back the space of a file. The visible messages go
+    /// first, in the order of `index/eviction.rs`. The hidden ones, which wait for earlier messages, go last.
     pub fn make_room(&mut self) -> Gone {
-        let mut evicted = Vec::new();
-        let file_bytes = self.store.as_ref().map_or(0, |store| u64::from(store.file_bytes()));
-        let evicted_max = EVICTED_FILES_MAX * file_bytes;
-        // Among values, a few messages free no file.
-        let are_few = self.log.usage().quota.topic_max.is_some()
-            && self.log.bytes() < file_bytes / 8
-            && self.order.hidden().next().is_none();
-        if self.volume.is_taken()
-            || self.volume.evicted_bytes >= evicted_max
-            || self.has_backup()
-            || are_few
-        {
-            return Gone::default();
+        match self.decide_on_full_volume() {
+            Decision::KeepForOtherFiles
+            | Decision::KeepAfterFutileEviction
+            | Decision::KeepForBackup
+            | Decision::KeepAmongKeys => Gone::default(),
+            Decision::Evict => Gone { evicted: self.evict_for_a_file(), ..Gone::default() },
         }
-        let evicted_before = self.volume.evicted_bytes;
+    }
+
+    fn decide_on_full_volume(&self) -> Decision {
+        let are_keys_at_quota = self.log.usage().quota.topic_max.is_some();
+        let are_messages_few =
+            self.log.bytes() < self.file_bytes() / 8 && self.order.hidden().next().is_none();
+        if self.volume.is_taken() {
+            Decision::KeepForOtherFiles
+        } else if self.has_evicted_in_vain() {
+            Decision::KeepAfterFutileEviction
+        } else if self.has_backup() {
+            Decision::KeepForBackup
+        } else if are_keys_at_quota && are_messages_few {
+            Decision::KeepAmongKeys
+        } else {
+            Decision::Evict
+        }
+    }
+
+    fn file_bytes(&self) -> u64 {
+        self.store.as_ref().map_or(0, |store| store.file_bytes().into())
+    }
+
+    fn has_evicted_in_vain(&self) -> bool {
+        self.volume.evicted_bytes >= EVICTED_FILES_MAX * self.file_bytes()
+    }
+
+    /// Whether compaction needs more messages to go. `evicted_before` is the count of evicted bytes at the start of this
+    /// eviction.
+    fn must_evict_more(&self, evicted_before: u64) -> bool {
+        let Some(store) = &self.store else { return false };
         // Compaction has just failed to make room. So a surplus segment only gives hope after something was evicted.
-        let must_evict = |it: &Self| {
-            it.store.as_ref().is_some_and(|store| {
-                store.can_shrink()
-                    && (it.volume.evicted_bytes == evicted_before || store.surplus(true).is_none())
-            })
-        };
-        while must_evict(self)
-            && self.volume.evicted_bytes < evicted_max
-            && let bytes @ 1.. = self.log.bytes()
-        {
-            evicted.extend(self.shrink(Scale::Records, bytes.saturating_sub(file_bytes / 4)));
+        let has_evicted = self.volume.evicted_bytes != evicted_before;
+        let can_compact = has_evicted && store.surplus(true).is_some();
+        store.can_shrink() && !can_compact
+    }
+
+    /// Returns the places of the evicted messages in the core.
+    fn evict_for_a_file(&mut self) -> Vec<usize> {
+        let evicted_before = self.volume.evicted_bytes;
+        let mut evicted = Vec::new();
+        // Visible messages go in steps of a quarter of a file.
+        while self.must_evict_more(evicted_before) && !self.has_evicted_in_vain() {
+            let bytes = self.log.bytes();
+            if bytes == 0 {
+                break;
+            }
+            let rest = bytes.saturating_sub(self.file_bytes() / 4);
+            evicted.extend(self.shrink(Scale::Records, rest));
             self.volume.evicted_bytes += bytes - self.log.bytes();
         }
-        while must_evict(self) && self.log.bytes() == 0 && self.show_unwritten().is_some() {
+        // Hidden messages go only when no visible one is left.
+        while self.must_evict_more(evicted_before) && self.log.bytes() == 0 {
+            let Some(()) = self.show_unwritten() else { break };
             self.volume.evicted_bytes += self.log.bytes();
             evicted.extend(self.shrink(Scale::Records, 0));
         }
@@ -53,7 +98,7 @@ impl Writer {
             let count = evicted.len();
             tracing::warn!("the volume is nearly full, so the {count} oldest messages are evicted");
         }
-        Gone { evicted, ..Gone::default() }
+        evicted
     }
 
     /// Hidden messages fill the volume. Only visible ones can be removed, and there is no room to
