@@ -55,7 +55,7 @@ impl fmt::Display for SetDigest {
 
 /// Computes the digest of a growing store. It hashes each payload once, when someone next needs the
 /// digest.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct SetDigester {
     digest: SetDigest,
     hashed: usize,
@@ -110,6 +110,19 @@ impl SetDigester {
     pub(crate) fn skip(&mut self, places: usize) {
         self.hashed += places;
         self.uncounted = self.uncounted.wrapping_sub(places as u64);
+    }
+
+    /// If the host keeps the payloads, the summary must follow from the streams alone. Otherwise, two
+    /// nodes with the same digest would never stop comparing.
+    pub(crate) fn check_invariants(&self, store: &Store, streams: &Streams) {
+        assert!(self.hashed <= store.len(), "the summary covers payloads that haven't arrived");
+        if store.is_all_kept() && store.names().all(|name| name.is_some()) {
+            let mut fresh = Self::default();
+            streams.digest(usize::MAX).iter().for_each(|stream| fresh.count(stream, 1));
+            let expected = Summary { hash: fresh.digest.0 as u64, count: fresh.uncounted };
+            let summary = self.clone().summary(store, streams);
+            assert_eq!(summary, expected, "the summary doesn't match the streams");
+        }
     }
 }
 

@@ -129,6 +129,7 @@ mod config;
 mod digest;
 mod id;
 mod interface;
+mod invariants;
 mod kept;
 mod link;
 mod list;

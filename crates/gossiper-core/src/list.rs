@@ -128,6 +128,14 @@ impl<A: Array<Item: Item>> List<A> {
             (self.first, self.removed) = (len, 0);
         }
     }
+
+    pub(crate) fn check_invariants(&self) {
+        let removed = self.recent.iter().filter(|item| item.is_removed()).count();
+        assert_eq!(self.removed, removed as u64, "a list miscounts its removed items");
+        if let Some(old) = &self.old {
+            old.check_invariants(self.first);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -173,6 +181,7 @@ mod tests {
                 let expected = model.range(start..end).map(|(&index, &item)| (index, item));
                 prop_assert!(list.range(start, end).eq(expected));
             }
+            list.check_invariants();
         }
     }
 

@@ -25,7 +25,7 @@ const OUTPUTS_USUAL: usize = 4_096;
 
 /// How many new values may wait to be pushed. Beyond that, the node counts the oldest and leaves it
 /// to the gossip rounds.
-const BACKLOG_MAX: usize = 1 << 20;
+pub(crate) const BACKLOG_MAX: usize = 1 << 20;
 
 /// One member of a cluster, as a state machine.
 ///
@@ -303,9 +303,10 @@ impl Node {
         id
     }
 
-    /// How many messages have a number.
-    pub(crate) fn messages_numbered(&self) -> u64 {
-        self.next_message.0
+    /// No frame on any link, past or present, has a higher number. Each frame was either counted as a
+    /// message or dropped by a partition. The number 0 is for frames without a link.
+    pub(crate) fn frame_numbers_used(&self) -> u64 {
+        self.next_message.0 + self.stats.partition_drops + 1
     }
 
     /// Returns why the node can't keep a payload, if it can't. A broadcast of it would be dropped

@@ -234,8 +234,7 @@ impl Store {
     }
 
     pub(crate) fn name(&self, value: ValueIx) -> Option<Name> {
-        let name = self.entry(value).name;
-        (name.sequence != 0).then_some(name)
+        self.entry(value).name()
     }
 
     pub(crate) fn set_name(&mut self, value: ValueIx, name: Name) {
@@ -248,6 +247,28 @@ impl Store {
     pub(crate) fn values_from(&self, from: usize) -> impl Iterator<Item = ValueIx> + use<> {
         (from as u64..self.entries.len()).map(ValueIx)
     }
+
+    /// Returns the payloads whose bytes are in the arena, in the order of arrival.
+    pub(crate) fn values_with_bytes(&self) -> impl Iterator<Item = ValueIx> {
+        let entries = self.entries.range(0, u64::MAX);
+        entries.filter(|(_, entry)| entry.delivery & KEPT_BIT == 0).map(|(ix, _)| ValueIx(ix))
+    }
+
+    /// Returns the name of each payload that the node still has.
+    pub(crate) fn names(&self) -> impl Iterator<Item = Option<Name>> {
+        self.entries.range(0, u64::MAX).map(|(_, entry)| entry.name())
+    }
+
+    pub(crate) fn check_invariants(&self) {
+        self.entries.check_invariants();
+        let (mut count, mut bytes) = (0, 0);
+        for value in self.values_with_bytes() {
+            assert_eq!(self.find(self.key(value)), Some(value), "a key leads to another payload");
+            (count, bytes) = (count + 1, bytes + self.size(value));
+        }
+        assert_eq!(self.index.len(), count, "the index has keys of no payload");
+        assert_eq!(self.arena.len(), bytes, "the arena has bytes of no payload");
+    }
 }
 
 impl Entry {
@@ -259,6 +280,10 @@ impl Entry {
             name: Name { stream: 0, sequence: 0 },
             delivery: via | delivery.hops.min(HOPS_MAX) as u16,
         }
+    }
+
+    fn name(self) -> Option<Name> {
+        (self.name.sequence != 0).then_some(self.name)
     }
 }
 

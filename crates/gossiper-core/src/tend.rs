@@ -429,10 +429,7 @@ impl Node {
 
     /// Returns the link to a peer, and creates it if there is none.
     pub(crate) fn link(&mut self, peer: NodeId) -> &mut Link {
-        // No frame on an earlier link to this peer has a higher number. Each frame was either
-        // counted as a message or dropped by a partition. The number 0 is for frames without a
-        // link.
-        let last = self.messages_numbered() + self.stats.partition_drops + 1;
+        let last = self.frame_numbers_used();
         self.links
             .entry(peer)
             .or_insert_with(|| Box::new(Link::new(last, &Rates::of(&self.config))))

@@ -127,6 +127,12 @@ impl Transfer {
             *sent = gone.ranges().fold(*sent, |sent, (_, last)| sent.max(last));
         }
     }
+
+    pub(crate) fn check_invariants(&self, peer: NodeId) {
+        assert!(!self.in_flight.is_empty(), "the node keeps a finished transfer to {peer}");
+        let window = self.window;
+        assert!((WINDOW_MIN..=WINDOW_MAX).contains(&window), "{peer} has a window of {window}");
+    }
 }
 
 /// Whether a digest has this sequence number.

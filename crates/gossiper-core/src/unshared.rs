@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use crate::node::Node;
 use crate::peers::Speaks;
-use crate::store::ValueIx;
+use crate::store::{Store, ValueIx};
 use crate::{Instant, Message, MessageId, NodeId, Strategy};
 
 /// How many values are watched. Beyond that, the oldest is left to anti-entropy.
@@ -51,6 +51,16 @@ impl Unshared {
     pub(crate) fn on_answer(&mut self, of: MessageId) {
         if let Some(&(_, last)) = self.repeats.iter().find(|&&(id, _)| id == of) {
             self.values.retain(|&(value, _)| value > last);
+        }
+    }
+
+    pub(crate) fn check_invariants(&self, store: &Store) {
+        assert!(self.values.len() <= VALUES_MAX, "the node watches too many unshared values");
+        assert!(self.repeats.len() <= REPEATS_MAX, "the node remembers too many repeats");
+        assert!(self.values.iter().is_sorted(), "the unshared values are out of order");
+        for &(value, _) in &self.values {
+            // Only a kept payload can be forgotten, so a repeat always finds these bytes.
+            assert!(!store.is_kept(value), "the store lacks the bytes of the unshared {value:?}");
         }
     }
 }

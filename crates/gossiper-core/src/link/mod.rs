@@ -6,6 +6,7 @@
 
 mod due;
 mod flow;
+mod invariants;
 mod plain;
 mod rtt;
 mod window;

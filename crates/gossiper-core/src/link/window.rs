@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::{Acked, Instant};
+use crate::{Acked, Instant, NodeId};
 
 /// How many numbers are kept beyond the first gap. Beyond that, the oldest gap is closed. By then,
 /// the neighbor has sent the missing values again, or a digest finds them.
@@ -62,6 +62,15 @@ impl Window {
             }
         }
         Acked { incarnation, upto: self.upto, beyond, delay }
+    }
+
+    pub(super) fn check_invariants(&self, peer: NodeId) {
+        assert!(self.beyond.len() <= BEYOND_MAX, "the node keeps too many numbers from {peer}");
+        assert!(
+            self.beyond.first().is_none_or(|&first| first > self.upto.saturating_add(1)),
+            "the frames from {peer} have no gap after {}, but the link reports one",
+            self.upto
+        );
     }
 }
 

@@ -107,6 +107,21 @@ impl<T: Copy> Old<T> {
         }
     }
 
+    /// All indices must be lower than `end`.
+    pub(super) fn check_invariants(&self, end: u64) {
+        let mut next = 0;
+        for chunk in &self.chunks {
+            let len = chunk.items.len();
+            assert!((1..=CHUNK_MAX).contains(&len), "a chunk of a list has {len} items");
+            assert_eq!(chunk.distances.len(), len, "a chunk of a list has items without an index");
+            assert!(next <= chunk.base, "the chunks of a list overlap");
+            for index in chunk.indices() {
+                assert!((next..end).contains(&index), "the index {index} is out of order");
+                next = index + 1;
+            }
+        }
+    }
+
     /// Moves the items of a chunk to the one before it, if they fit.
     fn join_previous(&mut self, number: usize) {
         let Some(before) = number.checked_sub(1) else { return };

@@ -1,6 +1,7 @@
 //! The names of the rumors that a node holds. Each start of each origin has a stream of numbered
 //! rumors.
 
+mod invariants;
 mod retire;
 mod stream;
 

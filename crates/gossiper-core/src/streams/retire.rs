@@ -20,7 +20,7 @@ const RECALLED_FOR: Duration = Duration::from_secs(3600);
 #[derive(Debug, Default)]
 pub(super) struct Retired {
     /// The places of the retired streams, in the order in which they retired.
-    streams: VecDeque<u32>,
+    pub(super) streams: VecDeque<u32>,
     /// The streams that peers have offered again, and when.
     recalled: BTreeMap<StreamId, Instant>,
     /// The places of streams that the node no longer remembers.

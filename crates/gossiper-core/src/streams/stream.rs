@@ -201,6 +201,20 @@ impl Stream {
         let range = beyond.and_then(|beyond| beyond.ranges.range(..=first).next_back());
         range.is_none_or(|(_, &end)| u64::from(end) < last)
     }
+
+    pub(super) fn check_invariants(&self) {
+        self.values.check_invariants();
+        let Some(beyond) = &self.beyond else { return };
+        assert!(!beyond.ranges.is_empty(), "{:?} has a gap with nothing after it", self.id);
+        let mut end = self.values.len();
+        for (first, last) in self.ranges() {
+            assert!(end + 1 < first && first <= last, "{:?} has no gap before {first}", self.id);
+            end = last;
+        }
+        for &sequence in beyond.values.keys() {
+            assert!(self.has_held(sequence), "the digest of {:?} lacks {sequence}", self.id);
+        }
+    }
 }
 
 /// The numbers above `after` that a digest lacks, as closed ranges in rising order. Even if the
