@@ -16,7 +16,7 @@ fn trace(strategy: Strategy, seed: u64) -> Vec<String> {
         cluster.run_for(Duration::from_millis(70));
     }
     cluster.run_for(Duration::from_secs(5));
-    cluster.trace
+    std::mem::take(&mut cluster.trace)
 }
 
 #[test]

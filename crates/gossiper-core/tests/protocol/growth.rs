@@ -222,7 +222,7 @@ fn held_after_silence(members: u64, speaks_frames: bool) -> i64 {
         }
         assert_eq!(bench.node.payload_count(), 120_000);
         // Its memory must not be freed before it has been counted.
-        std::mem::forget(bench.node);
+        std::mem::forget(bench);
     });
     info.bytes_current
 }

@@ -207,6 +207,7 @@ fn check(strategy: gossiper_core::Strategy, steps: Vec<(u64, Input)>) {
         let is_wakeup = matches!(input, Input::Wakeup);
         node.handle(now, input, &mut outbox);
         outbox.drain().for_each(|output| seen.after(&node, &output, &blocked));
+        node.check_invariants();
         let stats = *node.stats();
         assert_eq!(node.payload_count(), seen.delivered.len());
         assert_eq!(stats.tree_deliveries + stats.gossip_deliveries, seen.delivered.len() as u64);

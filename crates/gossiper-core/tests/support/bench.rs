@@ -7,12 +7,21 @@ use gossiper_core::{
     Payload, Rumor, RumorId, Topology,
 };
 
+use super::guard::{Guard, check_at_the_end};
+
 /// A node with a clock of its own.
 pub(crate) struct Bench {
     pub(crate) node: Node,
     pub(crate) now: Instant,
     me: NodeId,
     outbox: Outbox,
+    guard: Guard,
+}
+
+impl Drop for Bench {
+    fn drop(&mut self) {
+        check_at_the_end([&self.node]);
+    }
 }
 
 impl Bench {
@@ -21,7 +30,7 @@ impl Bench {
         let ids: Vec<NodeId> = (0..members).map(NodeId).collect();
         let me = NodeId(me);
         let node = Node::new(me, &ids, config, 1, 1, Instant::START);
-        Self { node, now: Instant::START, me, outbox: Outbox::default() }
+        Self { node, now: Instant::START, me, outbox: Outbox::default(), guard: Guard::default() }
     }
 
     /// A node on a computed tree, whose peers have all shown that they speak frames.
@@ -44,7 +53,9 @@ impl Bench {
 
     pub(crate) fn give(&mut self, input: Input) -> Vec<Output> {
         self.node.handle(self.now, input, &mut self.outbox);
-        self.outbox.drain().collect()
+        let outputs = Vec::from_iter(self.outbox.drain());
+        self.guard.on_input(&self.node, self.now, &outputs);
+        outputs
     }
 
     /// Something happens so many milliseconds later.

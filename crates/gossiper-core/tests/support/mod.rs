@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each test binary uses its own part")]
 
 pub(crate) mod bench;
+pub(crate) mod guard;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -16,6 +17,8 @@ use gossiper_world::network::Latency;
 use gossiper_world::world::{Course, Event, Next, Player, Turn, World};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng as _, SeedableRng as _};
+
+use self::guard::{Guard, check_at_the_end};
 
 pub(crate) const STRATEGIES: [Strategy; 4] =
     [Strategy::Flood, Strategy::Tree, Strategy::Gossip, Strategy::Hybrid];
@@ -108,6 +111,16 @@ pub(crate) struct Cluster {
     world: World<Proxy>,
     pub(crate) config: Config,
     incarnation: u64,
+    guard: Guard,
+    /// Kept to reuse the memory.
+    outbox: Outbox,
+    outputs: Vec<Output>,
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        check_at_the_end(self.nodes.iter().flatten());
+    }
 }
 
 impl Cluster {
@@ -147,6 +160,9 @@ impl Cluster {
             world,
             config,
             incarnation: 0,
+            guard: Guard::default(),
+            outbox: Outbox::default(),
+            outputs: Vec::new(),
         };
         cluster.nodes.resize_with(count, || None);
         (0..count).for_each(|place| cluster.start(place));
@@ -212,11 +228,8 @@ impl Cluster {
     /// Lets everything happen that is due by then.
     pub(crate) fn run_for(&mut self, time: Duration) {
         let end = self.now + time;
-        let mut at_once = 0;
         while let Some(next) = self.world.next(self.paused.values().min().copied(), end) {
             let at = self.world.now();
-            at_once = if at == self.now { at_once + 1 } else { 0 };
-            assert!(at_once < 100_000, "there is no end to what happens at {at:?}");
             self.now = at;
             match next {
                 Next::Turn => self.world.turn(),
@@ -252,13 +265,16 @@ impl Cluster {
         let Some(node) = &mut self.nodes[place] else {
             return;
         };
-        let mut outbox = Outbox::default();
-        node.handle(self.now, input, &mut outbox);
+        node.handle(self.now, input, &mut self.outbox);
         self.inputs += 1;
-        for output in outbox.drain() {
+        let mut outputs = std::mem::take(&mut self.outputs);
+        outputs.extend(self.outbox.drain());
+        self.guard.on_input(node, self.now, &outputs);
+        for output in outputs.drain(..) {
             self.trace.push(format!("{:?} {place} {output:?}", self.now));
             self.carry_out(place, output);
         }
+        self.outputs = outputs;
         self.schedule_wakeup(place);
     }
 
