@@ -277,11 +277,12 @@ impl Node {
     fn send_batch(&mut self, peer: NodeId, around: &Surroundings) {
         let end = self.link(peer).bytes_in_flight() + FRAME_BYTES_MAX;
         while let link = self.link(peer)
-            && link.owes_values()
+            && let first @ Some(_) = link.first_owed()
             && !link.is_busy()
             && link.bytes_in_flight() < end
         {
             self.speak(peer, Due::Values, around);
+            debug_assert_ne!(self.link(peer).first_owed(), first, "a batch for {peer} never ends");
         }
     }
 

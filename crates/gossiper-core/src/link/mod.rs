@@ -227,6 +227,11 @@ impl Link {
         !self.out.owed.is_empty()
     }
 
+    /// The value that leaves next.
+    pub(crate) fn first_owed(&self) -> Option<ValueIx> {
+        self.out.owed.first().copied()
+    }
+
     /// Adds a value to the next frame. A suspect gets a digest instead once it is back.
     pub(crate) fn owe(&mut self, value: ValueIx) {
         if !self.is_suspect() && self.out.owed.insert(value) && self.out.owed.len() > OWED_MAX {
@@ -542,7 +547,11 @@ impl Link {
         let before = self.awaited();
         while before - self.awaited() < count && self.awaited() > 0 {
             if self.plain.give_up().is_none() {
-                self.out.in_flight.pop_front();
+                let oldest = self.out.in_flight.pop_front();
+                debug_assert!(
+                    oldest.is_some(),
+                    "the link awaits values, but no frame is in flight"
+                );
                 self.out.count();
                 self.sync.owes_digest = true;
             }

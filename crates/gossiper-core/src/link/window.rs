@@ -34,7 +34,8 @@ impl Window {
         }
         self.upto = self.upto.max(floor.saturating_sub(1));
         self.close_gap();
-        while self.beyond.len() > BEYOND_MAX {
+        // A frame adds at most one number, and closing a gap removes at least one.
+        if self.beyond.len() > BEYOND_MAX {
             self.upto = self.beyond.first().copied().unwrap_or(self.upto);
             self.close_gap();
         }
@@ -107,6 +108,16 @@ mod tests {
         let mut window = window(&[1]);
         window.on_frame(2, 1, false, NOW);
         assert_eq!((told(&window).0, window.report_at), (1, Some(NOW)));
+    }
+
+    #[test]
+    fn with_too_many_numbers_beyond_it_the_oldest_gap_is_given_up() {
+        let even = Vec::from_iter((1..=BEYOND_MAX as u64).map(|half| 2 * half));
+        let mut window = window(&even);
+        assert_eq!((told(&window).0, told(&window).1.len()), (0, BEYOND_MAX));
+        window.on_frame(1_000, 1, true, NOW);
+        let (upto, beyond) = told(&window);
+        assert_eq!((upto, beyond[0], beyond.len()), (2, (4, 4), BEYOND_MAX));
     }
 
     #[test]
