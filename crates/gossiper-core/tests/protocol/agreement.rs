@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use gossiper_core::{Config, Input, Instant, NodeId, Strategy, Via};
+use gossiper_core::{Config, Input, Instant, Message, NodeId, Strategy, Via};
 
 use crate::support::{
     Cluster, Network, Push, STRATEGIES, config, distances, grid_links, tree_links,
@@ -102,6 +102,9 @@ fn rough_run(
     wait: Duration,
 ) -> (Cluster, Vec<String>) {
     let mut cluster = Cluster::new(count, config(strategy), Network::ROUGH, seed);
+    if strategy == Strategy::Flood {
+        cluster.record();
+    }
     if let Some(links) = rough_links(count, seed) {
         cluster.give_topology(&links);
     }
@@ -153,7 +156,7 @@ fn with_loss_flooding_leaves_out_only_nodes_that_the_network_cuts_off() {
         for seed in 0..6 {
             let (cluster, values) = rough_run(Strategy::Flood, count, seed, Duration::from_secs(5));
             assert!(
-                !cluster.trace.iter().any(|line| line.contains("Frame")),
+                !cluster.sent().any(|(.., message)| matches!(message, Message::Frame(_))),
                 "nothing is repaired"
             );
             let links = rough_links(count, seed).unwrap_or_else(|| {
@@ -195,7 +198,10 @@ fn with_loss_a_tree_leaves_out_only_those_to_whom_every_push_is_lost() {
 }
 
 fn tries<'a>(cluster: &'a Cluster, value: &'a str, to: usize) -> impl Iterator<Item = &'a Push> {
-    cluster.pushes.iter().filter(move |push| push.to == to && push.value == value.as_bytes())
+    cluster
+        .pushes
+        .iter()
+        .filter(move |push| push.to == to && push.payload.bytes() == value.as_bytes())
 }
 
 #[test]
@@ -328,11 +334,11 @@ fn catching_up_costs(known: usize, missed: usize) -> usize {
         cluster.start(4);
         cluster.give_topology(&grid_links(5));
     }
-    cluster.trace.clear();
+    cluster.record();
     block(&mut cluster, false);
     cluster.run_for(Duration::from_secs(10));
     assert_eq!(cluster.node(4).payload_count(), known);
-    cluster.trace.iter().filter(|line| line.contains("Send")).map(String::len).sum()
+    cluster.sent().map(|sent| format!("{sent:?}").len()).sum()
 }
 
 #[test]

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use gossiper_core::{Input, Instant, Node, NodeId, Outbox, Payload, Strategy};
+use gossiper_core::{Input, Instant, Node, NodeId, Outbox, Output, Payload, Strategy};
 
 use crate::support::{Cluster, Network, STRATEGIES, config, grid_links};
 
-fn trace(strategy: Strategy, seed: u64) -> Vec<String> {
+fn trace(strategy: Strategy, seed: u64) -> Vec<(Instant, usize, Output)> {
     let mut cluster = Cluster::new(12, config(strategy), Network::ROUGH, seed);
+    cluster.record();
     if seed.is_multiple_of(2) {
         cluster.give_topology(&grid_links(12));
     }
@@ -16,7 +17,7 @@ fn trace(strategy: Strategy, seed: u64) -> Vec<String> {
         cluster.run_for(Duration::from_millis(70));
     }
     cluster.run_for(Duration::from_secs(5));
-    std::mem::take(&mut cluster.trace)
+    cluster.recorded().to_vec()
 }
 
 #[test]

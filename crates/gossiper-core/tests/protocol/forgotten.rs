@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use gossiper_core::{Config, Frame, Input, NodeId, Payload, RumorId, StreamDigest, Topology};
+use gossiper_core::{
+    Config, Frame, Input, Message, NodeId, Payload, RumorId, StreamDigest, Topology,
+};
 
 use crate::kept::{cluster, publish, start};
 use crate::support::bench::{Bench, framed, frames};
@@ -16,7 +18,6 @@ fn publish_without_the_last(cluster: &mut Cluster, count: usize) -> Vec<RumorId>
     (0..last).for_each(|place| cluster.input(place, Input::PeerDown(NodeId(last as u64))));
     let ids = (0..count).map(|_| publish(cluster, 0, 10)).collect();
     cluster.run_for(Duration::from_secs(20));
-    cluster.trace.clear();
     ids
 }
 
@@ -43,12 +44,15 @@ fn a_new_node_catches_up_quickly_where_kept_and_forgotten_rumors_alternate() {
     let ids = publish_without_the_last(&mut cluster, 40_000);
     let expired = places(&cluster, 0, |sequence| sequence % 2 == 0);
     cluster.input(0, Input::Forget(expired));
+    cluster.record();
     start_the_last(&mut cluster);
     cluster.run_for(Duration::from_secs(5));
     assert_eq!(cluster.delivered[1].len(), 20_000);
     assert!(cluster.delivered[1].keys().eq(&names(&ids, |sequence| sequence % 2 == 1)));
-    let is_digest = |line: &&String| line.contains(" 1 Send") && line.contains("streams: Some");
-    let digests = cluster.trace.iter().filter(is_digest).count();
+    let is_digest =
+        |message: &Message| matches!(message, Message::Frame(it) if it.streams.is_some());
+    let digests =
+        cluster.sent().filter(|&(from, _, message)| from == 1 && is_digest(message)).count();
     assert!(digests < 10, "{digests} digests");
 }
 

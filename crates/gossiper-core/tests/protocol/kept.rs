@@ -375,11 +375,11 @@ fn each_node_delivers_a_kept_payload_once_with_every_strategy_and_topology() {
 #[test]
 fn with_only_frames_no_strategy_sends_a_plain_message() {
     for (kind, mut cluster) in clusters_of_each_kind(true, &Network::ROUGH) {
+        cluster.record();
         cluster.broadcast(1, "a value with its bytes");
         cluster.run_for(Duration::from_secs(20));
-        let sends = Vec::from_iter(cluster.trace.iter().filter(|line| line.contains(" Send {")));
-        let plain = sends.iter().find(|line| !line.contains("message: Frame("));
-        assert!(!sends.is_empty() && plain.is_none(), "{kind}: {plain:?}");
+        let plain = cluster.sent().find(|(.., message)| !matches!(message, Message::Frame(_)));
+        assert!(cluster.sent().count() > 0 && plain.is_none(), "{kind}: {plain:?}");
     }
 }
 

@@ -139,14 +139,11 @@ fn rounds_prefer_the_own_zone_and_still_reach_the_others() {
     let mut cluster = mesh(20, 4);
     publish(&mut cluster, 0, SMALL);
     cluster.run_for(ms(10_000));
-    cluster.trace.clear();
+    cluster.record();
     for _ in 0..200 {
         cluster.input(9, Input::Round);
     }
-    let asked = |node: usize| {
-        let to = format!("to: NodeId({node})");
-        cluster.trace.iter().filter(|line| line.contains(&to)).count()
-    };
+    let asked = |node: usize| cluster.sent().filter(|&(_, to, _)| to == node).count();
     let (near, far): (Vec<_>, Vec<_>) = (0..20).filter(|&it| it != 9).partition(|it| it % 4 == 1);
     assert!(far.iter().all(|&node| asked(node) > 0));
     assert!(near.into_iter().map(asked).sum::<usize>() > far.into_iter().map(asked).sum());

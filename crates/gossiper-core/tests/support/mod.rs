@@ -43,7 +43,7 @@ impl Network {
 /// A push of a payload, and whether the network dropped it.
 #[derive(Clone, Debug)]
 pub(crate) struct Push {
-    pub(crate) value: Vec<u8>,
+    pub(crate) payload: Payload,
     pub(crate) from: usize,
     pub(crate) to: usize,
     pub(crate) is_lost: bool,
@@ -91,8 +91,8 @@ pub(crate) struct Cluster {
     pub(crate) inputs: usize,
     /// How many values all messages contained.
     pub(crate) rumors: usize,
-    /// All outputs as text, to compare runs.
-    pub(crate) trace: Vec<String>,
+    /// The outputs since [`record`](Self::record), each with its time and its node.
+    recording: Option<Vec<(Instant, usize, Output)>>,
     /// Hostile nodes that understand frames. Each takes the place of a node that is down.
     pub(crate) impostors: BTreeMap<usize, Impostor>,
     /// Wake-ups come at multiples of this only.
@@ -147,7 +147,7 @@ impl Cluster {
             messages: 0,
             inputs: 0,
             rumors: 0,
-            trace: Vec::new(),
+            recording: None,
             impostors: BTreeMap::new(),
             tick: Duration::from_nanos(1),
             network,
@@ -225,6 +225,23 @@ impl Cluster {
         self.input(place, Input::Broadcast(Payload::new(value.as_bytes())));
     }
 
+    /// Records all outputs from now on. Most tests don't, because that takes longer than the nodes do.
+    pub(crate) fn record(&mut self) {
+        self.recording = Some(Vec::new());
+    }
+
+    pub(crate) fn recorded(&self) -> &[(Instant, usize, Output)] {
+        self.recording.as_ref().expect("the test has called `record`")
+    }
+
+    /// The recorded messages, each with its sender and its receiver.
+    pub(crate) fn sent(&self) -> impl Iterator<Item = (usize, usize, &Message)> {
+        self.recorded().iter().filter_map(|(_, from, output)| match output {
+            Output::Send { to, message, .. } => Some((*from, to.0 as usize, message)),
+            _ => None,
+        })
+    }
+
     /// Lets everything happen that is due by then.
     pub(crate) fn run_for(&mut self, time: Duration) {
         let end = self.now + time;
@@ -271,7 +288,9 @@ impl Cluster {
         outputs.extend(self.outbox.drain());
         self.guard.on_input(node, self.now, &outputs);
         for output in outputs.drain(..) {
-            self.trace.push(format!("{:?} {place} {output:?}", self.now));
+            if let Some(recording) = &mut self.recording {
+                recording.push((self.now, place, output.clone()));
+            }
             self.carry_out(place, output);
         }
         self.outputs = outputs;
@@ -297,8 +316,8 @@ impl Cluster {
                 let copies = if self.chance(self.network.duplication) { 2 } else { 1 };
                 let is_lost = self.chance(self.network.loss) || (self.is_cut)(place, to.0 as usize);
                 self.note_push(place, to, &message, is_lost);
-                for _ in 0..if is_lost { 0 } else { copies } {
-                    self.send(place, to, (id, dialect, message.clone()));
+                for message in std::iter::repeat_n(message, if is_lost { 0 } else { copies }) {
+                    self.send(place, to, (id, dialect, message));
                 }
             }
             Output::Undelivered { direct, .. } => self.undelivered.push((place, direct)),
@@ -330,21 +349,15 @@ impl Cluster {
     }
 
     fn note_push(&mut self, from: usize, to: NodeId, message: &Message, is_lost: bool) {
-        let payloads: Vec<&Payload> = match message {
-            Message::Broadcast { payload, .. } | Message::Gossip { payload, .. } => vec![payload],
-            Message::Frame(frame) => frame.rumors.iter().map(|rumor| &rumor.payload).collect(),
-            _ => vec![],
+        let to = to.0 as usize;
+        let mut note = |payload: &Payload| {
+            self.pushes.push(Push { payload: payload.clone(), from, to, is_lost });
         };
-        let push = |payload: &Payload| Push {
-            value: match payload.place() {
-                Some(_) => payload.size().to_string().into_bytes(),
-                None => payload.bytes().to_vec(),
-            },
-            from,
-            to: to.0 as usize,
-            is_lost,
-        };
-        self.pushes.extend(payloads.into_iter().map(push));
+        match message {
+            Message::Broadcast { payload, .. } | Message::Gossip { payload, .. } => note(payload),
+            Message::Frame(frame) => frame.rumors.iter().for_each(|rumor| note(&rumor.payload)),
+            _ => {}
+        }
     }
 
     fn schedule_wakeup(&mut self, place: usize) {
@@ -372,7 +385,7 @@ impl Cluster {
 
 /// Stands for a payload whose bytes the host keeps.
 pub(crate) fn name_of(id: RumorId) -> Vec<u8> {
-    format!("{}/{}/{}", id.origin, id.incarnation, id.sequence).into_bytes()
+    [id.origin.0, id.incarnation, id.sequence].map(u64::to_be_bytes).as_flattened().to_vec()
 }
 
 fn rumors_in(message: &Message) -> usize {
