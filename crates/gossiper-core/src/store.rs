@@ -192,7 +192,7 @@ impl Store {
     #[cold]
     fn grow_index(&mut self) {
         let mut larger = HashTable::with_capacity(self.index.capacity() * 2 + 1);
-        for value in self.values_from(0) {
+        for value in self.values_with_bytes() {
             let hash = self.hasher.hash_one(self.key(value));
             larger.insert_unique(hash, value.0 as u32, |_| unreachable!("there is room"));
         }
@@ -325,6 +325,13 @@ mod tests {
         assert_eq!(store.find(b"[1, 2]"), None);
         assert_eq!(store.payload(first).bytes(), b"[1, 2]");
         assert_eq!(store.payload(first).key(), b"[1,2]");
+    }
+
+    #[test]
+    fn kept_payloads_have_no_key_among_those_with_bytes() {
+        let mut store = Store::new(7);
+        (0..100).for_each(|_| _ = store.insert(&Payload::kept(5), OWN));
+        assert_eq!(store.insert(&Payload::new(b""), OWN), (ValueIx(100), true));
     }
 
     #[test]
