@@ -100,7 +100,6 @@ impl Node {
             return;
         }
         self.unshared.repeated_at = self.now;
-        self.unshared.values.retain(|&(value, _)| self.store.has(value));
         let Some(to) = self.peer_for_repeat() else { return };
         self.unshared.repeated_to = Some(to);
         let (mut payloads, mut bytes, mut last) = (Vec::new(), 0, None);
