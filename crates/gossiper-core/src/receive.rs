@@ -51,6 +51,11 @@ impl Node {
         if from != NodeId::GUEST {
             self.on_heard(from, dialect);
         }
+        if let Message::Broadcast { id: Some(name), .. } | Message::Gossip { id: Some(name), .. } =
+            &message
+        {
+            self.on_offered((name.origin, name.incarnation));
+        }
         match message {
             Message::Broadcast { payload, hops, id: name } => {
                 self.on_push(from, id, &payload, hops, name);
