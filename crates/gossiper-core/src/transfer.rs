@@ -273,3 +273,34 @@ impl Node {
         is_settled && under_way.binary_search(&value).is_err() && !self.unreadable.contains(&value)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Sends one frame after another, which take these round trips. Returns the window after each.
+    fn windows(trips_ms: &[u64]) -> Vec<usize> {
+        let (mut transfer, mut now) = (Transfer::new(), Instant::START);
+        let id = RumorId { origin: NodeId(0), incarnation: 1, sequence: 1 };
+        let window_after = |&trip_ms: &u64| {
+            transfer.in_flight.push_back((now, id, WINDOW_MIN));
+            now = now + Duration::from_millis(trip_ms);
+            transfer.on_digest(|_| true, now, Duration::from_millis(500));
+            transfer.window
+        };
+        trips_ms.iter().map(window_after).collect()
+    }
+
+    /// Otherwise, the window would grow until new values wait behind megabytes of history.
+    #[test]
+    fn on_a_local_network_one_quick_answer_shows_that_the_others_have_waited_in_a_queue() {
+        assert!(windows(&[10, 4, 4, 4, 4])[1..].is_sorted_by(|a, b| a < b));
+        assert!(windows(&[10, 1, 4, 4, 4])[1..].is_sorted_by(|a, b| a > b));
+    }
+
+    /// Another peer may have sent the same rumors earlier.
+    #[test]
+    fn on_a_long_path_one_quick_answer_does_not_shrink_the_window() {
+        assert!(windows(&[100, 1, 80, 80, 80]).is_sorted_by(|a, b| a < b));
+    }
+}

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use gossiper_core::{Acked, Config, Frame, Input, Message, MessageId, NodeId, Summary};
+use gossiper_core::{Config, Frame, Input, Message, MessageId, NodeId, Summary};
 
-use crate::support::bench::{Bench, framed, frames, messages, values};
+use crate::support::bench::{Bench, agreeing_answer, framed, frames, messages, values};
 use crate::support::{Cluster, Network, STRATEGIES, grid_links, tree_links};
 
 /// Longer than any test, so that rounds don't help.
@@ -234,20 +234,7 @@ fn flatterer(_: NodeId, id: MessageId, message: Message) -> Vec<Message> {
     match message {
         Message::Broadcast { .. } => vec![Message::Ack { of: id }],
         Message::Sync { .. } => vec![Message::SyncOk { of: id, new_count: 0 }],
-        Message::Frame(frame) if frame.is_numbered() => {
-            let Frame { incarnation, number, summary, .. } = *frame;
-            let acked = Acked { incarnation, upto: number, ..Acked::default() };
-            let (number, floor) = (1, 2);
-            let answer = Frame {
-                incarnation: 9,
-                number,
-                floor,
-                acked: Some(acked),
-                summary,
-                ..Frame::default()
-            };
-            vec![framed(answer)]
-        }
+        Message::Frame(frame) if frame.is_numbered() => vec![framed(agreeing_answer(&frame))],
         _ => vec![],
     }
 }

@@ -236,3 +236,20 @@ fn a_silent_neighbor_costs_bounded_memory() {
         assert!(kept < 2 * 8_192 * (16 + 64), "{kept} bytes");
     }
 }
+
+/// Some payloads outlive their neighbors by far, as the newest values of keys do.
+#[test]
+fn forgotten_payloads_take_no_memory_even_if_they_have_outlived_others() {
+    let held_after = |count: usize| {
+        let mut bench = Bench::new(0, 1, Config::default());
+        let info = measure(|| {
+            (0..count).for_each(|_| drop(bench.give(Input::Broadcast(Payload::kept(100)))));
+            for remainder in [0, 1] {
+                bench.give(Input::Forget((remainder..count).step_by(2).collect()));
+            }
+        });
+        info.bytes_current
+    };
+    let (few, many) = (held_after(500), held_after(10_000));
+    assert!(many < few + 1_024, "{few} bytes after few payloads, and {many} after many");
+}

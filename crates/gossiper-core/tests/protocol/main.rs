@@ -5,15 +5,23 @@ mod agreement;
 mod determinism;
 mod exchange;
 mod failures;
+mod flow;
 mod forgotten;
 mod growth;
+mod hosts;
 mod kept;
 mod link;
+mod mixed;
 mod plain;
 mod properties;
 #[path = "../released_api/mod.rs"]
 mod released_api;
+mod repair;
 mod rest;
+mod retirement;
+mod rounds;
+mod route;
+mod spread;
 #[path = "../support/mod.rs"]
 mod support;
 mod transfer;

@@ -11,9 +11,9 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
-use crate::support::{Cluster, Network, STRATEGIES, config, grid_links, tree_links};
+use crate::support::{Cluster, Network, STRATEGIES, cases, config, grid_links, tree_links};
 
-const MEMBERS: u64 = 5;
+pub(crate) const MEMBERS: u64 = 5;
 
 /// How many wake-ups in a row may each leave something to do at the same moment.
 const REPEATED_MAX: u32 = 2;
@@ -40,7 +40,7 @@ fn rumor_id() -> impl Strategy<Value = RumorId> {
     })
 }
 
-fn stream() -> impl Strategy<Value = StreamDigest> {
+pub(crate) fn stream() -> impl Strategy<Value = StreamDigest> {
     (rumor_id(), vec((number(), number()), 0..4)).prop_map(|(id, beyond)| StreamDigest {
         origin: id.origin,
         incarnation: id.incarnation,
@@ -123,7 +123,7 @@ fn topology() -> impl Strategy<Value = Topology> {
     })
 }
 
-fn input() -> impl Strategy<Value = Input> {
+pub(crate) fn input() -> impl Strategy<Value = Input> {
     let interval = (1_u64..3_000).prop_map(Duration::from_millis);
     prop_oneof![
         4 => payload().prop_map(Input::Broadcast),
@@ -260,7 +260,7 @@ fn split(cluster: &mut Cluster, side: u16) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(cases(200))]
 
     #[test]
     fn no_input_breaks_what_must_hold(steps in vec((0_u64..700, input()), 0..60)) {
@@ -271,7 +271,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 50, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(cases(50))]
 
     /// A while after the last heal, every live node has what a live node has acknowledged, for a
     /// number of messages that follows from the settings.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossiper_core::{Config, Message, Output};
+use gossiper_core::{Config, Message, MessageId, NodeId, Output};
 
 use crate::support::bench::{Bench, messages, values};
 use crate::support::{Cluster, Network, grid_links, tree_links};
@@ -72,4 +72,52 @@ fn a_repeat_has_a_limited_size() {
         }
         assert_eq!(repeats(&mut bench, SECOND * 2)[0].len(), most);
     }
+}
+
+/// The node must not remember all repeats, because it may be cut off for months.
+#[test]
+fn a_late_answer_ends_the_repeats_only_if_it_is_for_one_of_the_last_sixteen() {
+    for (age, is_settled) in [(15, true), (16, false)] {
+        let mut bench = Bench::on_computed_tree(1, 4, Config::default());
+        bench.broadcast("1");
+        let outputs = bench.run_for(SECOND * 1_200).into_iter().rev();
+        let mut sent = outputs.filter_map(|output| match output {
+            Output::Send { to, id, message, .. } if has_values_in_a_sync(&message) => {
+                Some((to, id))
+            }
+            _ => None,
+        });
+        let (peer, of) = sent.nth(age).expect("there is a repeat in each minute");
+        bench.receive(peer.0, Message::SyncOk { of, new_count: 1 });
+        assert_eq!(repeats(&mut bench, SECOND * 120).is_empty(), is_settled, "repeat {age}");
+    }
+}
+
+#[test]
+fn a_value_that_any_peer_has_acknowledged_is_not_repeated() {
+    // Node 1 answers a frame in the first case, and a plain push in the second. Node 2 is silent.
+    let mut framed = Bench::on_computed_tree(0, 3, Config::default());
+    let mut outputs = framed.broadcast("1");
+    outputs.retain(|output| matches!(output, Output::Send { to: NodeId(1), .. }));
+    framed.acknowledge(outputs);
+
+    let mut plain = Bench::new(0, 3, Config::default());
+    plain.give_links(&[(0, 1), (0, 2)]);
+    plain.broadcast("1");
+    plain.receive(1, Message::Ack { of: MessageId(0) });
+    plain.receive(2, Message::Ack { of: MessageId(99) });
+
+    for mut bench in [framed, plain] {
+        assert_eq!(repeats(&mut bench, SECOND * 10).len(), 0);
+        assert_eq!(bench.node.stats().failures, 1);
+    }
+}
+
+#[test]
+fn repeats_go_to_all_peers_in_turn() {
+    let mut bench = Bench::on_computed_tree(1, 4, Config::default());
+    bench.broadcast("1");
+    let mut sent = messages(bench.run_for(SECOND * 60));
+    sent.retain(|(_, message)| has_values_in_a_sync(message));
+    assert_eq!(Vec::from_iter(sent.iter().map(|(to, _)| *to))[..5], [2, 3, 0, 2, 3]);
 }

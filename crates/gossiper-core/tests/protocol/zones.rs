@@ -5,7 +5,7 @@ use std::time::Duration;
 use gossiper_core::{Config, Input, NodeId, Payload, RumorId, Shape, Zone, Zones};
 use proptest::prelude::*;
 
-use crate::support::{Cluster, Network, grid_links, name_of};
+use crate::support::{Cluster, Network, cases, grid_links, name_of};
 
 /// The latency between sites.
 const FAR_MS: u64 = 80;
@@ -38,12 +38,12 @@ fn settle(mut cluster: Cluster) -> Cluster {
     cluster
 }
 
-fn mesh(nodes: usize, sites: usize) -> Cluster {
+pub(crate) fn mesh(nodes: usize, sites: usize) -> Cluster {
     settle(unaware(nodes, sites))
 }
 
 /// Each zone is a binary tree. Borders are connected to each other, and all nodes form a ring.
-fn sparse(nodes: usize, sites: usize) -> Cluster {
+pub(crate) fn sparse(nodes: usize, sites: usize) -> Cluster {
     let mut cluster = unaware(nodes, sites);
     // A node that loses peers before it has measured a round trip assumes a slow network.
     cluster.run_for(ms(3_000));
@@ -260,7 +260,7 @@ fn when_the_zones_go_the_shared_tree_is_back() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(cases(24))]
 
     /// An empty list is what a node of an earlier release knows.
     #[test]

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use gossiper_core::{
-    Config, DIALECT, Frame, Input, Instant, Message, MessageId, Node, NodeId, Outbox, Output,
-    Payload, Rumor, RumorId, Topology,
+    Acked, Config, DIALECT, Frame, Input, Instant, Message, MessageId, Node, NodeId, Outbox,
+    Output, Payload, Rumor, RumorId, Topology,
 };
 
 use super::guard::{Guard, check_at_the_end};
@@ -97,6 +97,33 @@ impl Bench {
         self.now = end;
         outputs
     }
+
+    /// The peers acknowledge these frames at once, and all that follow from that. They are a star around
+    /// node 0, and claim to hold the same as the node. Returns all those frames.
+    pub(crate) fn acknowledge(&mut self, outputs: Vec<Output>) -> Vec<(u64, Frame)> {
+        let (mut sent, mut next) = (frames(outputs), 0);
+        while let Some((peer, frame)) = sent.get(next) {
+            next += 1;
+            if frame.is_numbered() {
+                let (peer, answer) = (*peer, agreeing_answer(frame));
+                let uplink = (peer != 0).then_some(NodeId(0));
+                sent.extend(frames(self.receive(peer, framed(Frame { uplink, ..answer }))));
+            }
+        }
+        sent
+    }
+
+    /// Like [`run_for`](Self::run_for), with peers that [acknowledge](Self::acknowledge) every frame.
+    pub(crate) fn run_in_agreement(&mut self, time: Duration) -> Vec<(u64, Frame)> {
+        let end = self.now + time;
+        let mut sent = Vec::new();
+        while self.node.next_wakeup().is_some_and(|due| due <= end) {
+            let (_, outputs) = self.wake();
+            sent.extend(self.acknowledge(outputs));
+        }
+        self.now = end;
+        sent
+    }
 }
 
 pub(crate) fn payload(value: &str) -> Payload {
@@ -107,6 +134,13 @@ pub(crate) fn payload(value: &str) -> Payload {
 pub(crate) fn rumor(origin: u64, sequence: u64, hops: u32, value: &str) -> Rumor {
     let id = RumorId { origin: NodeId(origin), incarnation: 1, sequence };
     Rumor { id: Some(id), hops, payload: payload(value) }
+}
+
+/// Acknowledges a frame, and claims to hold the same as its sender.
+pub(crate) fn agreeing_answer(frame: &Frame) -> Frame {
+    let Frame { incarnation, number, summary, .. } = *frame;
+    let acked = Some(Acked { incarnation, upto: number, ..Acked::default() });
+    Frame { incarnation: 9, number: 1, floor: 2, acked, summary, ..Frame::default() }
 }
 
 /// A frame as a message.

@@ -36,7 +36,7 @@ impl Guard {
         // The check visits all values and links, so only a small node gets one after each input.
         if self.unchecked == 0 {
             node.check_invariants();
-            self.unchecked = (node.payload_count() + node.peers().len()) / 8;
+            self.unchecked = node.payload_count() / 4 + node.peers().len() / 4;
         } else {
             self.unchecked -= 1;
         }

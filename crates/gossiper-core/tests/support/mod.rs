@@ -15,6 +15,7 @@ use gossiper_core::{
 use gossiper_world::fault::FaultPlan;
 use gossiper_world::network::Latency;
 use gossiper_world::world::{Course, Event, Next, Player, Turn, World};
+use proptest::test_runner::Config as ProptestConfig;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng as _, SeedableRng as _};
 
@@ -399,6 +400,13 @@ fn rumors_in(message: &Message) -> usize {
 
 pub(crate) fn config(strategy: Strategy) -> Config {
     Config { strategy, ..Config::default() }
+}
+
+/// The settings of a property. A cluster that never becomes quiet fails only after many steps, so
+/// shrinking its case could take minutes. After three seconds, the test reports what it has.
+pub(crate) fn cases(cases: u32) -> ProptestConfig {
+    let defaults = ProptestConfig::default();
+    ProptestConfig { cases, failure_persistence: None, max_shrink_time: 3_000, ..defaults }
 }
 
 /// The links of a complete tree over `count` nodes in which each node has up to `children`.

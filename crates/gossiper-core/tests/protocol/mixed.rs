@@ -1,0 +1,68 @@
+//! A computed tree in which some nodes turn out to be other programs, which may pass nothing on.
+
+use std::time::Duration;
+
+use gossiper_core::{Config, Input, Message, MessageId, NodeId, Output, Strategy, Topology};
+
+use crate::support::bench::{Bench, messages, values};
+use crate::support::config;
+
+/// The receivers and the values of the plain pushes.
+fn plain_pushes(outputs: Vec<Output>) -> Vec<(u64, String)> {
+    let mut sent = messages(outputs);
+    sent.retain(|(_, message)| matches!(message, Message::Broadcast { .. }));
+    sent.into_iter().map(|(to, message)| (to, values(&message).remove(0))).collect()
+}
+
+#[test]
+fn a_node_that_takes_over_from_another_program_sends_its_new_neighbors_the_earlier_values() {
+    let mut heir = Bench::new(1, 4, config(Strategy::Tree));
+    heir.give(Input::Topology(Topology::computed(NodeId(1))));
+    // Node 3 is a gossiper node, which finds what it lacks by a digest.
+    heir.receive(3, Message::Ack { of: MessageId(99) });
+    assert_eq!(plain_pushes(heir.broadcast("7")), [(0, "7".into())]);
+
+    // The root's answer announces nothing.
+    let outputs = heir.receive_plainly(0, 5, Message::Ack { of: MessageId(0) });
+    assert_eq!((heir.node.uplink(), plain_pushes(outputs)), (None, vec![(2, "7".into())]));
+}
+
+#[test]
+fn a_program_that_replaces_a_gossiper_node_gets_the_values_of_the_frames_that_it_refuses() {
+    let mut leaf = Bench::on_computed_tree(1, 3, config(Strategy::Tree));
+    assert_eq!(plain_pushes(leaf.broadcast("7")), []);
+    let outputs = leaf.receive_plainly(0, 5, Message::NotSupported { of: MessageId(0) });
+    assert_eq!((leaf.node.uplink(), plain_pushes(outputs)), (None, vec![(0, "7".into())]));
+}
+
+#[test]
+fn a_member_that_has_left_may_come_back_as_another_program() {
+    let mut root = Bench::on_computed_tree(0, 2, config(Strategy::Tree));
+    root.give(Input::PeerDown(NodeId(1)));
+    root.give(Input::PeerUp(NodeId(1)));
+    assert_eq!(plain_pushes(root.broadcast("7")), [(1, "7".into())]);
+}
+
+#[test]
+fn slow_answers_of_another_program_extend_the_time_out_on_a_computed_tree() {
+    let mut root = Bench::new(0, 2, config(Strategy::Tree));
+    root.broadcast("7");
+    root.now = root.now + Duration::from_millis(400);
+    root.receive_plainly(1, 5, Message::Ack { of: MessageId(0) });
+    root.broadcast("8");
+    root.run_for(Duration::from_millis(900));
+    assert_eq!(root.node.stats().failures, 0);
+    root.run_for(Duration::from_secs(1));
+    assert_eq!(root.node.stats().failures, 1);
+}
+
+#[test]
+fn the_host_finds_the_messages_that_an_acknowledgement_by_value_stands_for() {
+    let mut root = Bench::new(0, 3, Config::default());
+    root.give_links(&[(0, 1), (0, 2)]);
+    root.broadcast("7");
+    root.broadcast("8");
+    assert_eq!(root.node.awaited_forwards(NodeId(2), b"7"), [MessageId(1)]);
+    assert_eq!(root.node.awaited_forwards(NodeId(1), b"8"), [MessageId(2)]);
+    assert_eq!(root.node.awaited_forwards(NodeId(1), b"9"), []);
+}
