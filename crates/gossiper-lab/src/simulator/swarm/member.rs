@@ -12,6 +12,10 @@ use super::zones::{Backbone, Passage};
 use crate::simulator::packet::{Packet, input};
 use crate::world::{Event, Player, Turn};
 
+/// After this many turns, the acting node checks its own invariants. That check visits all values
+/// and links, and takes as long as several turns. The number is prime, so that no cycle of turns hides a node.
+const TURNS_PER_CHECK: u64 = 127;
+
 /// Gets a line for each message and each fault.
 pub type Trace<'a> = dyn FnMut(&str) + 'a;
 
@@ -37,6 +41,8 @@ pub(super) struct Watch<'a> {
     backbone: Backbone<'a>,
     /// The messages that it has dropped.
     pub(super) dropped: u64,
+    /// The turns of all members so far.
+    turns: u64,
     /// Kept to reuse the memory.
     outputs: Vec<Output>,
 }
@@ -55,6 +61,7 @@ impl<'a> Watch<'a> {
             messages: 0,
             backbone,
             dropped: 0,
+            turns: 0,
             outputs: Vec::new(),
         }
     }
@@ -87,6 +94,10 @@ impl<'a> Member<'a> {
         turn.shared.acting = Some(node);
         let mut outputs = mem::take(&mut turn.shared.outputs);
         self.machine.handle(now + self.ahead, input, &mut outputs);
+        turn.shared.turns += 1;
+        if turn.shared.turns.is_multiple_of(TURNS_PER_CHECK) {
+            self.check_invariants();
+        }
         let found = turn.shared.ledger.on_turn(node, &*self.machine, &outputs, self.config);
         turn.shared.note(now, found);
         if turn.shared.breach.is_some() {
@@ -99,6 +110,13 @@ impl<'a> Member<'a> {
         }
         turn.shared.outputs = outputs;
         turn.shared.acting = None;
+    }
+
+    /// In a debug build, panics if the core's node in the machine contradicts itself.
+    pub(super) fn check_invariants(&self) {
+        if let Some(node) = self.machine.node() {
+            node.check_invariants();
+        }
     }
 
     fn send(&self, to: usize, packet: Packet, turn: &mut Turn<'_, Self>) {

@@ -12,7 +12,7 @@
 //! | --- | --- |
 //! | `invented`, `twice`, `forgotten`, `unacknowledged`, `counters`, `sums`, `awaited`, `outputs`, `address`, `numbers` | after each event |
 //! | `storm` | when too much happens at one moment, or in the whole run |
-//! | `panic` | always |
+//! | `panic` | always; in a debug build, the nodes also assert their own invariants now and then |
 //! | `agreement` | after the faults, within [`Scenario::agreement_ms_max`] |
 //! | `idle`, `remainder` | after the agreement: [`Scenario::idle_messages_max`] |
 //!

@@ -367,6 +367,7 @@ impl<'a> Run<'a> {
         for node in 0..self.scenario.nodes {
             self.world.shared_mut().acting = Some(node);
             if let Some(member) = self.world.player(node) {
+                member.check_invariants();
                 let found = self.watch().ledger.check_holdings(node, &*member.machine);
                 found.map_err(|(check, what)| self.breach(check, what))?;
             }
