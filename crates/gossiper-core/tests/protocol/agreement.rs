@@ -120,8 +120,18 @@ fn rough_run(
 
 #[test]
 fn nothing_is_invented_or_delivered_twice() {
+    expect_nothing_invented(&[5, 25]);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_nothing_is_invented_or_delivered_twice_among_100_nodes() {
+    expect_nothing_invented(&[100]);
+}
+
+fn expect_nothing_invented(sizes: &[usize]) {
     for strategy in STRATEGIES {
-        for count in SIZES {
+        for &count in sizes {
             // The cluster itself asserts that nothing is delivered twice.
             let (cluster, values) = rough_run(strategy, count, 1, Duration::from_secs(3));
             for delivered in &cluster.delivered {
@@ -133,8 +143,18 @@ fn nothing_is_invented_or_delivered_twice() {
 
 #[test]
 fn with_loss_gossip_and_hybrid_still_reach_everyone() {
+    expect_everyone_reached(&[5, 25]);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_with_loss_gossip_and_hybrid_still_reach_100_nodes() {
+    expect_everyone_reached(&[100]);
+}
+
+fn expect_everyone_reached(sizes: &[usize]) {
     for strategy in [Strategy::Gossip, Strategy::Hybrid] {
-        for count in SIZES {
+        for &count in sizes {
             for seed in 0..6 {
                 let wait = Duration::from_secs(12);
                 let (cluster, values) = rough_run(strategy, count, seed, wait);
@@ -179,7 +199,17 @@ fn with_loss_flooding_leaves_out_only_nodes_that_the_network_cuts_off() {
 
 #[test]
 fn with_loss_a_tree_leaves_out_only_those_to_whom_every_push_is_lost() {
-    for count in SIZES {
+    expect_few_left_out(&[5, 25]);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_with_loss_a_tree_of_100_leaves_out_only_those_to_whom_every_push_is_lost() {
+    expect_few_left_out(&[100]);
+}
+
+fn expect_few_left_out(sizes: &[usize]) {
+    for &count in sizes {
         for seed in 0..6 {
             let (cluster, values) = rough_run(Strategy::Tree, count, seed, Duration::from_secs(30));
             let mut left_out = 0;

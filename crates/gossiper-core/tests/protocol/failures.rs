@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use gossiper_core::{Config, Frame, Input, Message, MessageId, NodeId, Summary};
+use gossiper_core::{Config, Frame, Input, Message, MessageId, NodeId, Strategy, Summary};
 
 use crate::support::bench::{Bench, agreeing_answer, framed, frames, messages, values};
-use crate::support::{Cluster, Network, STRATEGIES, grid_links, tree_links};
+use crate::support::{Cluster, Network, grid_links, tree_links};
 
 /// Longer than any test, so that rounds don't help.
 const NEVER: Duration = Duration::from_secs(36_000);
@@ -32,12 +32,22 @@ fn expect_quiet(cluster: &mut Cluster) {
 
 #[test]
 fn an_idle_cluster_is_quiet_whatever_the_latency() {
+    expect_quiet_at_each_latency(0..1);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_an_idle_cluster_is_quiet_with_more_seeds() {
+    expect_quiet_at_each_latency(1..3);
+}
+
+fn expect_quiet_at_each_latency(seeds: Range<u64>) {
     let all_pairs: Vec<_> =
         (0..25).flat_map(|one| (0..one).map(move |other| (one, other))).collect();
     for (latency_ms, most) in
         [(0, 3_000), (300, 3_000), (600, 5_000), (1_000, 5_000), (2_000, 5_000)]
     {
-        for seed in 0..3 {
+        for seed in seeds.clone() {
             let mut cluster =
                 Cluster::new(25, Config::default(), Network::steady(latency_ms), seed);
             cluster.give_topology(&all_pairs);
@@ -262,11 +272,21 @@ fn a_relay_that_acknowledges_everything_and_forwards_nothing_delays_values_by_se
 
 #[test]
 fn no_duration_makes_a_node_panic_or_spin() {
+    survive_extreme_durations(&[Strategy::Flood, Strategy::Tree, Strategy::Hybrid]);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_no_duration_makes_a_node_without_a_tree_panic_or_spin() {
+    survive_extreme_durations(&[Strategy::Gossip]);
+}
+
+fn survive_extreme_durations(strategies: &[Strategy]) {
     let extremes = |number: u32| {
         (0..3).map(move |bit| [Duration::MAX, Duration::ZERO][(number >> bit & 1) as usize])
     };
     for (strategy, number) in
-        STRATEGIES.into_iter().flat_map(|it| (0..8).map(move |number| (it, number)))
+        strategies.iter().flat_map(|&it| (0..8).map(move |number| (it, number)))
     {
         let mut extremes = extremes(number);
         let mut next = || extremes.next().expect("there are three");

@@ -12,7 +12,8 @@ use crate::support::bench::{Bench, framed, frames};
 use crate::support::{Cluster, Network, config, grid_links};
 
 const FEW: u64 = 1_000;
-const MANY: u64 = 100_000;
+/// One byte for each further value is twice what [`expect_no_growth`] allows.
+const MANY: u64 = 20_000;
 const MEMBERS: u64 = 5;
 const ORIGINS: u64 = 4;
 
@@ -193,7 +194,17 @@ fn carried_to_a_restarted(known: usize) -> usize {
 
 #[test]
 fn a_node_that_comes_back_empty_is_sent_little_more_than_it_lacks() {
-    for known in [200, 2_000, 10_000] {
+    expect_little_more(&[200, 2_000]);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_a_node_that_lacks_10_000_values_is_sent_little_more() {
+    expect_little_more(&[10_000]);
+}
+
+fn expect_little_more(sizes: &[usize]) {
+    for &known in sizes {
         let carried = carried_to_a_restarted(known);
         // A value may come from two peers at once.
         assert!((known..known * 5 / 4 + 100).contains(&carried), "{carried} for {known}");

@@ -1,6 +1,7 @@
 //! Payloads whose bytes the host keeps, and forgets.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use gossiper_core::{
@@ -192,7 +193,17 @@ fn slowest_under_load(
 /// Links only compare in quiet moments. A node that was slow must catch up sooner.
 #[test]
 fn a_node_that_was_slow_catches_up_under_load() {
-    for tenths in 1..20 {
+    catch_up_after_pauses([12]);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_a_node_catches_up_under_load_after_any_pause() {
+    catch_up_after_pauses(1..20);
+}
+
+fn catch_up_after_pauses(pauses_in_tenths: impl IntoIterator<Item = u32>) {
+    for tenths in pauses_in_tenths {
         let pause = Duration::from_millis(100) * tenths;
         let mut cluster = cluster(12, Network::steady(5), tenths.into());
         cluster.run_for(Duration::from_secs(5));
@@ -208,8 +219,18 @@ fn a_node_that_was_slow_catches_up_under_load() {
 /// The others learn of the new node one after another. Until all know it, it misses messages.
 #[test]
 fn a_node_that_joins_under_load_catches_up() {
+    join_under_load(0..1);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_a_node_that_joins_under_load_catches_up_with_more_seeds() {
+    join_under_load(1..10);
+}
+
+fn join_under_load(seeds: Range<u64>) {
     let joined = NodeId(11);
-    for seed in 0..10 {
+    for seed in seeds {
         let mut cluster = cluster(12, Network::steady(5), seed);
         cluster.crash(11);
         (0..11).for_each(|place| cluster.input(place, Input::PeerDown(joined)));
@@ -286,7 +307,17 @@ fn a_payload_that_cannot_be_read_holds_up_no_other() {
 /// end, all hold the same and are quiet.
 #[test]
 fn nodes_agree_whatever_they_have_forgotten() {
-    for seed in 0..40 {
+    agree_after_forgetting(0..6);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_nodes_agree_whatever_they_have_forgotten_with_more_seeds() {
+    agree_after_forgetting(6..40);
+}
+
+fn agree_after_forgetting(seeds: Range<u64>) {
+    for seed in seeds {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut draw = |below: usize| rng.next_u64() as usize % below;
         let count = 2 + draw(8);

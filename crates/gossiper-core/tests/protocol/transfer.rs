@@ -33,7 +33,17 @@ fn catching_up_fills_a_link_with_a_long_round_trip() {
 
 #[test]
 fn new_rumors_take_about_twice_as_long_while_a_node_catches_up() {
-    for latency_ms in [10, 50, 150] {
+    expect_short_waits(&[50]);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_new_rumors_take_about_twice_as_long_at_other_latencies() {
+    expect_short_waits(&[10, 150]);
+}
+
+fn expect_short_waits(latencies_ms: &[u64]) {
+    for &latency_ms in latencies_ms {
         let (mut cluster, mut published) = (catching_up(latency_ms), Vec::new());
         cluster.run_for(Duration::from_secs(1));
         for _ in 0..80 {

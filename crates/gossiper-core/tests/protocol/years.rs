@@ -7,40 +7,66 @@ use gossiper_core::Input;
 use crate::kept::{cluster, publish, start};
 use crate::support::{Cluster, Network};
 
-/// The first node starts 70,000 times, and publishes once each time. `tidy` runs now and then.
-fn start_often(cluster: &mut Cluster, tidy: impl Fn(&mut Cluster)) {
-    for incarnation in 1..=70_000 {
-        cluster.nodes[0].as_mut().unwrap().begin_incarnation(100 + incarnation);
+/// The first node starts many times, and publishes once each time. `tidy` runs seven times.
+fn start_often(cluster: &mut Cluster, starts: usize, tidy: impl Fn(&mut Cluster)) {
+    for incarnation in 1..=starts {
+        cluster.nodes[0].as_mut().unwrap().begin_incarnation(100 + incarnation as u64);
         publish(cluster, 0, 100);
-        if incarnation % 10_000 == 0 {
+        if incarnation % (starts / 7) == 0 {
             cluster.run_for(Duration::from_secs(5));
             tidy(cluster);
         }
     }
-    assert_eq!(cluster.delivered[1].len(), 70_000);
+    assert_eq!(cluster.delivered[1].len(), starts);
     assert_eq!(cluster.node(1).stats().names_refused, 0);
+}
+
+fn pair(streams_max: usize) -> Cluster {
+    let mut cluster = cluster(2, Network::STEADY, 1);
+    cluster.config.streams_max = streams_max;
+    (0..2).for_each(|place| start(&mut cluster, place));
+    cluster
 }
 
 #[test]
 fn starts_whose_rumors_have_expired_leave_the_digest() {
-    start_often(&mut cluster(2, Network::STEADY, 1), |cluster| {
+    expire_often(pair(2_000), 2_100, 256);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_70_000_starts_whose_rumors_have_expired_leave_the_digest() {
+    expire_often(cluster(2, Network::STEADY, 1), 70_000, 8_192);
+}
+
+/// There are more `starts` than the nodes can tell apart at once.
+fn expire_often(mut cluster: Cluster, starts: usize, retired_max: usize) {
+    start_often(&mut cluster, starts, |cluster| {
         for place in 0..2 {
             cluster.input(place, Input::Forget((0..cluster.node(place).payload_count()).collect()));
-            cluster.nodes[place].as_mut().unwrap().retire(256, 8_192);
+            cluster.nodes[place].as_mut().unwrap().retire(256, retired_max);
             assert_eq!(cluster.node(place).held().len(), 256 + 1);
         }
     });
 }
 
 #[test]
-fn a_new_node_gets_the_rumors_of_70_000_starts() {
-    let mut cluster = cluster(2, Network::STEADY, 1);
-    cluster.config.streams_max = 100_000;
-    (0..2).for_each(|place| start(&mut cluster, place));
-    start_often(&mut cluster, |_| ());
+fn a_new_node_gets_the_rumors_of_2_100_starts() {
+    join_after(2_100);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_a_new_node_gets_the_rumors_of_70_000_starts() {
+    join_after(70_000);
+}
+
+fn join_after(starts: usize) {
+    let mut cluster = pair(100_000);
+    start_often(&mut cluster, starts, |_| ());
     start(&mut cluster, 1);
     cluster.run_for(Duration::from_secs(20));
-    assert_eq!(cluster.delivered[1].len(), 70_000);
+    assert_eq!(cluster.delivered[1].len(), starts);
 }
 
 #[test]

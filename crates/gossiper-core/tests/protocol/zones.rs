@@ -120,8 +120,17 @@ fn a_value_goes_directly_to_each_other_zone_and_reaches_each_node_once() {
 
 #[test]
 fn under_load_anti_entropy_sends_nothing_to_other_zones() {
+    expect_only_pushes_to_cross(100);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_under_a_long_load_anti_entropy_sends_nothing_to_other_zones() {
+    expect_only_pushes_to_cross(600);
+}
+
+fn expect_only_pushes_to_cross(count: usize) {
     for mut cluster in [mesh(12, 3), sparse(24, 3)] {
-        let count = 600;
         for number in 0..count {
             publish(&mut cluster, number % 11, [SMALL, LARGE][number % 2]);
             // Rounds of all nodes, as after a failure, meet values that are on their way.
