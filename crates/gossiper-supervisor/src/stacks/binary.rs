@@ -1,6 +1,5 @@
 //! The files that the node has loaded: their tables for walking a stack, and the program's lines.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::ops::Range;
 use std::path::Path;
@@ -22,35 +21,40 @@ const WORD_BYTES: u8 = 8;
 
 type Slice<'a> = EndianSlice<'a, LittleEndian>;
 
-/// A file in the node's memory.
+/// The code of a file in the node's memory. A file may also be mapped as data, and at any address: to name the frames of
+/// a backtrace, Rust maps the program and the C library a second time.
 pub(super) struct Mapping {
     addresses: Range<u64>,
+    /// The position of the first address in the file.
+    offset: u64,
     file: ReadCache<File>,
     is_program: bool,
 }
 
 impl Mapping {
-    /// See `/proc/pid/maps` in proc(5).
     pub(super) fn all(process: Pid) -> Option<Vec<Self>> {
+        let maps = fs::read(format!("/proc/{process}/maps")).ok()?;
+        Self::listed(process, &String::from_utf8_lossy(&maps))
+    }
+
+    /// See `/proc/pid/maps` in proc(5).
+    fn listed(process: Pid, maps: &str) -> Option<Vec<Self>> {
         // This link still opens the program if a new build has replaced its file.
         let link = format!("/proc/{process}/exe");
         let program = fs::read_link(&link).ok()?;
-        let maps = fs::read(format!("/proc/{process}/maps")).ok()?;
-        let maps = String::from_utf8_lossy(&maps);
-        let mut files: BTreeMap<&str, Range<u64>> = BTreeMap::new();
-        for line in maps.lines() {
-            let Some(path) = line.find('/').map(|start| &line[start..]) else { continue };
-            let mut ends = line.split(['-', ' ']).map(|end| u64::from_str_radix(end, 16).ok());
-            let (start, end) = (ends.next()??, ends.next()??);
-            files.entry(path).or_insert(start..end).end = end;
-        }
-        let open = |(path, addresses): (&str, _)| {
+        let number = |text: &str| u64::from_str_radix(text, 16).ok();
+        let open = |line: &str| {
+            let mut fields = line.split(' ');
+            let (start, end) = fields.next()?.split_once('-')?;
+            fields.next().filter(|permissions| permissions.contains('x'))?;
+            let (addresses, offset) = (number(start)?..number(end)?, number(fields.next()?)?);
+            let path = &line[line.find('/')?..];
             let is_program = program.to_string_lossy() == path;
             let path = Path::new(if is_program { link.as_str() } else { path });
             let file = path.is_file().then(|| File::open(path))?.ok()?;
-            Some(Self { addresses, file: ReadCache::new(file), is_program })
+            Some(Self { addresses, offset, file: ReadCache::new(file), is_program })
         };
-        Some(files.into_iter().filter_map(open).collect())
+        Some(maps.lines().filter_map(open).collect())
     }
 }
 
@@ -73,9 +77,15 @@ struct Registers {
 impl<'a> Binary<'a> {
     pub(super) fn parse(mapping: &'a Mapping) -> Option<Self> {
         let elf = ElfFile64::parse(&mapping.file).ok()?;
-        let first = elf.segments().next()?;
-        let start = first.address().checked_sub(first.file_range().0)?;
-        Some(Self { mapping, bias: mapping.addresses.start.checked_sub(start)?, elf })
+        let Mapping { addresses, offset, .. } = mapping;
+        let end = offset + (addresses.end - addresses.start);
+        // A mapping begins and ends with a whole page, which may also hold parts of the segments with data.
+        let code = elf.segments().find(|segment| {
+            let (start, length) = segment.file_range();
+            segment.permissions().executable() && start < end && *offset < start + length
+        })?;
+        let in_node = addresses.start.wrapping_sub(*offset).wrapping_add(code.file_range().0);
+        Some(Self { mapping, bias: in_node.wrapping_sub(code.address()), elf })
     }
 
     pub(super) fn is_program(&self) -> bool {
@@ -172,5 +182,33 @@ impl Lines<'_> {
             Some(Frame { function: function.unwrap_or_default(), file, line })
         };
         std::iter::from_fn(|| found.next().ok()?).filter_map(describe).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use object::ObjectSymbol as _;
+
+    use super::*;
+
+    fn landmark() {}
+
+    #[test]
+    fn a_second_mapping_of_a_file_does_not_move_its_code() {
+        let maps = fs::read_to_string("/proc/self/maps").unwrap();
+        let paths = maps.lines().filter_map(|line| Some(&line[line.find('/')?..]));
+        let copies: String =
+            paths.map(|path| format!("1000-2000 r--p 00000000 00:00 1  {path}\n")).collect();
+        let mappings = Mapping::listed(Pid::this(), &(copies + &maps)).unwrap();
+        let binaries: Vec<_> = mappings.iter().filter_map(Binary::parse).collect();
+        assert!(binaries.len() > 1, "{maps}");
+        for binary in &binaries {
+            let (code, _) = binary.section(".text").unwrap();
+            assert!(binary.mapping.addresses.contains(&code), "{code:x} in {maps}");
+        }
+        let program = binaries.iter().find(|binary| binary.is_program()).unwrap();
+        let mut symbols = program.elf.symbols();
+        let symbol = symbols.find(|it| it.name().is_ok_and(|name| name.contains("landmark")));
+        assert_eq!(symbol.unwrap().address() + program.bias, landmark as fn() as usize as u64);
     }
 }
