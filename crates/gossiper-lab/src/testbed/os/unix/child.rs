@@ -16,8 +16,10 @@ use crate::testbed::os::Started;
 
 /// Why a process can't be paused. Here, it can.
 pub(crate) const PAUSE_REFUSAL: Option<&str> = None;
-/// The time that an interpreter's start may add to its first turn. Here, it needs no allowance.
-pub(crate) const START_TIME_MAX: Duration = Duration::ZERO;
+/// The time that an interpreter's start may add to its first turn. On Linux, nodes are forked from one interpreter, and
+/// the watchdog knows their CPU time. Elsewhere, all interpreters of a cluster start at once, and get as long as on Windows.
+pub(crate) const START_TIME_MAX: Duration =
+    Duration::from_secs(if cfg!(target_os = "linux") { 0 } else { 60 });
 
 /// A process. Dropping it kills its process group.
 #[derive(Debug)]
