@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -115,15 +116,22 @@ impl Running {
         Self::start_in(scratch, &args)
     }
 
-    /// Waits for the result. As a user would, this repeats a run for which the machine was too slow.
+    /// Waits for the result. As a user would, this repeats a run for which the machine was too slow, and it
+    /// prints each repeat.
     pub(crate) fn finish(self) -> Finished {
         let args = self.args.clone();
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let mut run = self.finish_once();
-        for _ in 0..REPEATS_MAX {
+        for repeat in 1..=REPEATS_MAX {
             if !run.stdout.contains(": undecided, because this machine was too slow\n") {
                 break;
             }
+            // The test harness would hide the output of `eprintln!` for a test that passes.
+            let note = format!(
+                "REPEATED ({repeat} of {REPEATS_MAX}) an undecided run: gossiper test {}\n",
+                run.args
+            );
+            io::stderr().write_all(note.as_bytes()).unwrap();
             run = Self::start_in(run.scratch, &args).finish_once();
         }
         run
