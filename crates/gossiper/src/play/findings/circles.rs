@@ -14,6 +14,10 @@ use super::{Finding, Moment, Tone, grouped};
 const REACTION_TIME: f64 = 2.0;
 /// No exchange of lists needs this many reactions in a row that bring nothing new.
 const CHAIN_MIN: usize = 6;
+/// Copies still travel until this many ms after the last one has arrived, or until the next one is overdue.
+const PAUSE_MIN: f64 = 500.0;
+/// In a flood, the recording keeps only the first messages of each second.
+const UNRECORDED_MAX: f64 = 1000.0;
 
 pub(super) fn circling(it: &Moment<'_>) -> Vec<Finding> {
     let lists = it
@@ -26,7 +30,8 @@ pub(super) fn circling(it: &Moment<'_>) -> Vec<Finding> {
     // A paused node can't acknowledge, so its peers are right to try again.
     let again = again.filter(|push| it.nodes[push.to].runs(push.at, push.at));
     let groups = grouped(again, |push| (push.from, push.to, push.values[0]));
-    let most = groups.iter().filter(|all| all.len() >= 3).min_by_key(|all| Reverse(all.len()));
+    let repeated = groups.iter().filter(|all| all.len() >= 3 && still_travel(it, all));
+    let most = repeated.min_by_key(|all| Reverse(all.len()));
     Vec::from_iter(most.map(|all| {
         let (from, to, times) = (it.name(all[0].from), it.name(all[0].to), all.len());
         let text = format!(
@@ -36,6 +41,13 @@ pub(super) fn circling(it: &Moment<'_>) -> Vec<Finding> {
         );
         Finding::new(Tone::Bad, text).about(all[1])
     }))
+}
+
+/// Whether the last of three or more copies is so recent that another one may follow at their pace.
+fn still_travel(it: &Moment<'_>, copies: &[&Message]) -> bool {
+    let [.., first, _, last] = copies else { return false };
+    let unrecorded = if it.history.has_gaps { UNRECORDED_MAX } else { 0.0 };
+    it.t <= last.end + unrecorded + PAUSE_MIN.max(last.at - first.at)
 }
 
 /// Whether the lists of one type trigger each other. Rounds also repeat values, but on a timer.

@@ -146,6 +146,19 @@ fn silence_stands_out_unless_a_freeze_a_pause_or_a_gap_explains_it() {
 }
 
 #[test]
+fn a_value_keeps_being_sent_only_while_its_copies_travel() {
+    for (interval, soon, later) in [(50, 400, 1000), (2000, 2100, 5000)] {
+        let copy = |trace: Trace, turn: u64| {
+            trace.send(200 + turn * interval, 300 + turn * interval, "n1 n2", PUSH)
+        };
+        let trace = (0..5).fold(Trace::new().send(0, 100, "n1 n2", PUSH).gain(100, "n2"), copy);
+        let says =
+            |ms: u64| trace.findings(300 + 4 * interval + ms).concat().contains("keeps being");
+        assert_eq!([0, soon, later].map(says), [true, true, false], "{interval}");
+    }
+}
+
+#[test]
 fn lists_that_trigger_each_other_circle_and_timed_rounds_do_not() {
     // n1 sends from time 0 on, and n2 from `offset` on.
     let circles = |latency: u64, interval: u64, offset: u64| {
