@@ -102,7 +102,7 @@ fn flaw(head: &[u8], file: &str) -> Option<String> {
     let (line, rest) = script.split_at(line_end.unwrap_or(script.len()));
     if rest.starts_with(b"\r\n") {
         flaws.push(format!(
-            "it has Windows line endings. Convert them with: sed -i 's/\\r$//' {file}"
+            "it has Windows line endings. Convert them with: perl -pi -e 's/\\r$//' {file}"
         ));
     } else if rest.starts_with(b"\r") {
         flaws.push("its lines end with carriage returns. Save it with line feeds (LF)".to_owned());
@@ -143,7 +143,7 @@ mod tests {
         for (head, says) in [
             (&b"\xef\xbb\xbf#!/bin/sh\n"[..], "it starts with a byte order mark"),
             (b"\xef\xbb\xbf#!/bin/sh\r\n", "without one. Also, it has Windows line endings"),
-            (b"#!/bin/sh\r\necho\r\n", r"sed -i 's/\r$//' a"),
+            (b"#!/bin/sh\r\necho\r\n", r"perl -pi -e 's/\r$//' a"),
             (b"#!/bin/sh\recho\r", "carriage returns"),
             (b"\n#!/bin/sh\n", "white space before the #!"),
             (b"  #!/bin/sh\n", "white space before the #!"),

@@ -102,7 +102,7 @@ fn a_program_that_cannot_be_started_says_what_to_do() {
         (&renamed, "main.py.txt. Rename it to "),
         (renamed.strip_suffix(".txt").unwrap(), "main.py.txt. Rename it to "),
         (&marked, "it starts with a byte order mark"),
-        (&windows, "it has Windows line endings. Convert them with: sed -i 's/\\r$//' "),
+        (&windows, "it has Windows line endings. Convert them with: perl -pi -e 's/\\r$//' "),
     ] {
         let run = refused(&[bin, "--out", "out"]);
         assert_eq!(run.code, Some(255), "{run}");
