@@ -201,7 +201,13 @@ impl Propagation {
 
     /// Whether the node that got the broadcast was killed after that.
     pub(crate) fn has_lost_its_origin(&self, spread: &Spread) -> bool {
-        self.conditions.down(spread.node).iter().any(|(killed, _)| spread.arrived <= killed)
+        self.origin_killed_at(spread).is_some()
+    }
+
+    /// When the node that got the broadcast was first killed after that.
+    pub(crate) fn origin_killed_at(&self, spread: &Spread) -> Option<Instant> {
+        let kills = self.conditions.down(spread.node).iter().map(|(killed, _)| killed);
+        kills.filter(|&killed| spread.arrived <= killed).min()
     }
 
     /// Whether every node was seen to have every acknowledged value. All calls together look at each

@@ -133,6 +133,7 @@ impl Run {
         if self.probes.is_stopped() {
             problems.push(super::remarks::READS_CAUSE_MESSAGES.to_owned());
         }
+        problems.extend(self.disturbance_text());
         let is_cut = self.cut.is_some();
         let (results, files) = self.finish(About { lateness_ms, ..About::default() });
         if is_cut {

@@ -54,6 +54,7 @@ impl Run {
             | Change::Resume(node)) = change;
             self.silences.forgive(node);
             if matches!(change, Change::Kill(_) | Change::Pause(_)) {
+                self.abandon_trial();
                 let workers = self.is_interrupted.iter_mut().skip(node);
                 workers.step_by(self.config.nodes.len()).for_each(|it| *it = true);
             }

@@ -8,6 +8,7 @@ use super::cause::Evidence;
 use super::explain::Examiner;
 use super::gaps::Gaps;
 use super::journal::Volume;
+use super::message::Message;
 use super::remarks::{CIRCLING, DRIVEN, NOT_OVERDUE, STRICTER_ON_SILENCE, STRICTER_ON_VALUES};
 use super::results::{
     About, Dropped, Files, HostFigures, NodeFigures, PhasesMs, Plan, Results, TypeFigures,
@@ -18,6 +19,7 @@ use crate::fault::FaultPlan;
 use crate::figures::{Figures, Net, Ops, Quantiles, Set, Traffic};
 use crate::history::Operation;
 use crate::load::{UNIQUE_IDS, Workload};
+use crate::network::Envelope;
 use crate::propagation::{Spread, quantiles};
 use crate::verdict::{self, Judgement, Reason, Terms, Topic, Verdict, judge_excusing};
 
@@ -25,20 +27,30 @@ use crate::verdict::{self, Judgement, Reason, Terms, Topic, Verdict, judge_excus
 const FORMAT: u32 = 1;
 
 impl Run {
-    /// Ends the run and judges it. Completes `net.jsonl`.
-    pub fn finish(mut self, about: About) -> (Results, Files) {
+    /// Writes the last lines of `net.jsonl`, and takes the messages that are still in flight off the network.
+    pub(super) fn close_journal(&mut self) -> Vec<Envelope<Message>> {
         self.abandon_trial();
         self.move_messages();
         let start = self.phases.main.unwrap_or(self.now);
-        for envelope in self.wire.abandon() {
-            self.journal.write(&envelope, None, start, &self.kinds);
+        let in_flight = self.wire.abandon();
+        for envelope in &in_flight {
+            self.journal.write(envelope, None, start, &self.kinds);
             self.machine
                 .sends
                 .on_under_way(&envelope.payload.reading.values, self.since_start(self.now));
         }
+        in_flight
+    }
+
+    /// Ends the run and judges it. Completes `net.jsonl`.
+    pub fn finish(mut self, about: About) -> (Results, Files) {
+        if self.epilogue.is_none() {
+            self.close_journal();
+        }
         let journal_error = self.journal.finish();
         let dropped = self.settle();
-        let spreads = self.propagation.spreads();
+        let mut spreads = self.propagation.spreads();
+        self.excuse_stalled_values(&mut spreads);
         let orphaned: Vec<u32> =
             spreads.iter().filter(|s| s.is_orphaned).map(|spread| spread.value).collect();
         let terms = Terms {
@@ -93,6 +105,7 @@ impl Run {
         if let Some(excused) = excused {
             (judgement.verdict, reasons) = (Verdict::Unknown, excused);
         }
+        reasons.extend(self.disturbance_text().map(Reason::from));
         if let Some(error) = journal_error {
             reasons.push(format!("net.jsonl is not complete: {error}.").into());
         }

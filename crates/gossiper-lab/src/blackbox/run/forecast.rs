@@ -54,7 +54,7 @@ impl Run {
         // The other phases end when the nodes have done something, so at no known time.
         let is_planned = match self.phase {
             Phase::Main => true,
-            Phase::Quiet => self.busy == 0,
+            Phase::Quiet => self.busy == 0 && !self.circling.is_trying(),
             _ => false,
         };
         let is_possible = end > now

@@ -9,7 +9,8 @@
 //! Each node gets `init`, and each worker sends its node `topology`. In the **main** phase,
 //! operations and faults happen. In the **drain**, the last operations finish. Then all faults end,
 //! and the nodes have a **quiet** time to recover. At last, each worker does a **final** read. An
-//! echo run has neither a quiet time nor final reads.
+//! echo run has neither a quiet time nor final reads. If values may be circling, the nodes then run
+//! on for a few seconds, in which nothing is measured.
 //!
 //! # What ends a run early
 //!
@@ -59,7 +60,7 @@ use std::time::Duration;
 
 use gossiper_core::Instant;
 
-use self::circling::Circling;
+use self::circling::{Circling, Epilogue};
 use self::clients::{Asked, Clients};
 pub use self::config::RunConfig;
 use self::experiment::Experiment;
@@ -177,6 +178,8 @@ pub struct Run {
     repeats: Repeats,
     flow: Flow,
     circling: Circling,
+    /// Once this is set, `now` and all records stay as they are.
+    epilogue: Option<Epilogue>,
     /// The bytes of the messages whose values were counted.
     counted_bytes: usize,
     errors: ErrorReplies,
@@ -245,6 +248,7 @@ impl Run {
             repeats: Repeats::default(),
             flow: Flow::new(nodes),
             circling: Circling::default(),
+            epilogue: None,
             counted_bytes: 0,
             errors: ErrorReplies::default(),
             unfinished: vec![Vec::new(); nodes],
@@ -324,8 +328,8 @@ impl Run {
 
     /// When to call [`Self::advance`] next; `None` when the run is over.
     pub fn next_event(&self) -> Option<Instant> {
-        if self.phase == Phase::Over {
-            return None;
+        if self.phase == Phase::Over || self.epilogue.is_some() {
+            return self.next_in_epilogue();
         }
         self.next_operation().into_iter().chain(self.next_step()).min()
     }
@@ -351,6 +355,10 @@ impl Run {
     /// This and the methods below panic if time goes backwards or a node doesn't exist.
     pub fn advance(&mut self, now: Instant) {
         assert!(now >= self.now, "time went back from {:?} to {now:?}", self.now);
+        if self.epilogue.is_some() {
+            return self.advance_epilogue(now);
+        }
+        let was_over = self.phase == Phase::Over;
         self.step_until(now);
         // An operation starts now, even if it was due earlier. Otherwise a late host would make
         // values seem older than they are.
@@ -358,12 +366,16 @@ impl Run {
             self.begin_operation();
         }
         self.step_until(now);
+        if self.phase == Phase::Over && !was_over {
+            self.begin_epilogue();
+        }
     }
 
     /// A node has ended by itself with this `status`. The host must have passed on all lines that
     /// it printed. `stderr` has its last lines of stderr.
     pub fn on_exit(&mut self, now: Instant, node: usize, status: &str, stderr: &str) {
         self.advance(now);
+        self.end_epilogue();
         if self.phase == Phase::Over {
             return;
         }
@@ -377,6 +389,7 @@ impl Run {
     /// The host can't go on with a node. `cause` is a sentence.
     pub fn on_failure(&mut self, now: Instant, node: usize, cause: String) {
         self.advance(now);
+        self.end_epilogue();
         self.end_because_of(node, Cut::Stopped(cause.into()));
     }
 

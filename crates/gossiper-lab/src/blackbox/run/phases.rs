@@ -67,7 +67,9 @@ impl Run {
                 let start = self.phases.last_reads.or(self.phases.drain)?;
                 Some(self.silences.certain_at(self.now).min(start + LAST_PHASE_MAX))
             }
-            Phase::Quiet => self.phases.quiet.map(|start| start + self.config.recovery()),
+            Phase::Quiet => {
+                Some(self.circling.recovery_since(self.phases.quiet?)? + self.config.recovery())
+            }
             Phase::SetUp | Phase::Over => None,
         }
     }

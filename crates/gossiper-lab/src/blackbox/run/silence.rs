@@ -60,8 +60,22 @@ impl Silences {
 
     /// A node has answered a request in time.
     pub(super) fn on_answer(&mut self, node: usize, is_broadcast: bool) {
-        *self.of(node, is_broadcast) = None;
-        self.nodes[node].any = None;
+        let asked = self.of(node, is_broadcast).take();
+        let silence = &mut self.nodes[node];
+        silence.has_skipped_read = silence.other.is_some_and(|read| Some(read) < asked);
+        (silence.any, silence.peer_answers) = (None, 0);
+    }
+
+    /// A node has answered a peer, so it still reads its input.
+    pub(super) fn on_peer_answer(&mut self, node: usize, now: Instant) {
+        let silence = &mut self.nodes[node];
+        silence.peer_answers += u64::from(silence.any.or(silence.other).is_some());
+        silence.last_peer_answer = now;
+    }
+
+    /// Since when a node has left a request unanswered that isn't a broadcast, and so needs no peer.
+    pub(super) fn unanswered_read(&self, node: usize) -> Option<Instant> {
+        self.nodes[node].other
     }
 
     /// A node has sent a client anything else, or a fault has hit it.

@@ -1,6 +1,7 @@
 //! Runs of nodes in memory, in virtual time: every figure counted by hand.
 
 mod advice;
+mod circling;
 mod evidence;
 mod fairness;
 mod tracebacks;

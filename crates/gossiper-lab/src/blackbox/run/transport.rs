@@ -10,7 +10,7 @@ use super::journal::Name;
 use super::message::Message;
 use super::{CLIENT_TIMEOUT, Cut, Order, Phase, Run, UNDER_WAY_BYTES_MAX};
 use crate::dialect::Reading;
-use crate::lines;
+use crate::lines::{self, Parsed};
 use crate::network::{self, Address, Envelope};
 use crate::testbed::Cause;
 use crate::testbed::Content;
@@ -30,6 +30,9 @@ impl Run {
         if self.phase == Phase::Over || self.voided.contains(&node) || self.faults.is_down(node) {
             return;
         }
+        if self.epilogue.is_some() {
+            return self.route_unrecorded(now, node, line);
+        }
         let was_faultless = self.misconducts.list().is_empty();
         self.route(now, node, line);
         if was_faultless && !self.misconducts.list().is_empty() {
@@ -37,19 +40,18 @@ impl Run {
         }
     }
 
-    fn route(&mut self, now: Instant, node: usize, line: &[u8]) {
+    /// Reads a node's line as a message, with its fields and its receiver.
+    pub(super) fn read_line<'a>(
+        &mut self,
+        now: Instant,
+        node: usize,
+        line: &'a [u8],
+    ) -> Result<(Message, Parsed<'a>, Address), What> {
         let (config, clients) = (&self.config, self.clients.len());
         let find = |dest: &str| config.address(dest, clients);
-        let (parsed, to) = match lines::read(line, &config.nodes[node], find) {
-            Ok(read) => read,
-            Err(what) => {
-                // It may have been an answer. The mistake explains more than silence would.
-                self.silences.forgive(node);
-                return self.note(node, what);
-            }
-        };
+        let (parsed, to) = lines::read(line, &config.nodes[node], find)?;
         let kind = if parsed.kind.is_empty() { "(no type)" } else { &*parsed.kind };
-        let (from, kind) = (Address::Node(node), self.kinds.of(kind));
+        let kind = self.kinds.of(kind);
         let body = parsed.body_start..parsed.body_start + parsed.body.len();
         let reading = match to {
             Address::Node(dest) => {
@@ -57,13 +59,24 @@ impl Run {
             }
             Address::Client(_) => Reading::default(),
         };
-        let message = Message { line: line.into(), body, kind, reading, broadcast: None };
+        Ok((Message { line: line.into(), body, kind, reading, broadcast: None }, parsed, to))
+    }
+
+    fn route(&mut self, now: Instant, node: usize, line: &[u8]) {
+        let (message, parsed, to) = match self.read_line(now, node, line) {
+            Ok(read) => read,
+            Err(what) => {
+                // It may have been an answer. The mistake explains more than silence would.
+                self.silences.forgive(node);
+                return self.note(node, what);
+            }
+        };
         match to {
             Address::Client(client) if client == self.clients.prober() => {
                 self.on_answer(node, client, &parsed);
             }
             Address::Client(client) => {
-                self.send(from, to, message);
+                self.send(Address::Node(node), to, message);
                 self.on_answer(node, client, &parsed);
             }
             Address::Node(dest) => {
@@ -81,11 +94,7 @@ impl Run {
                         self.since_start(now),
                     );
                 }
-                if self.circling.is_trying() {
-                    self.send_on_trial((node, dest), message);
-                } else {
-                    self.send(from, to, message);
-                }
+                self.send_or_hold((node, dest), message);
             }
         }
     }
@@ -147,15 +156,15 @@ impl Run {
         if envelope.is_copy {
             return;
         }
+        self.watch_for_circling(&passage, message.kind);
         self.counted_bytes += message.body.len();
-        if self.counted_bytes > COUNTED_BYTES_MAX && !self.circling.is_trying() {
+        if self.counted_bytes > COUNTED_BYTES_MAX {
             self.machine.sends.is_partial = true;
             return;
         }
         let (sender, round_trip) =
             ((from, self.since_start(*sent)), self.config.mean_latency(2.0, 0.0));
         self.machine.sends.on_sent(sender, *is_reply, values, round_trip);
-        self.circling.on_passage(&passage, message.kind);
     }
 
     fn hand_over(

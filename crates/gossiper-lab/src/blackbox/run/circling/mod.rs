@@ -1,103 +1,44 @@
 //! Finds out whether values circle: nodes forward every copy, so that no value ever comes to rest.
 //!
-//! Counting messages can't tell this from nodes that repeat their values on a timer, which is sound.
-//! So a link that carries the same few messages again and again only starts a **trial**. The network
-//! holds back all messages that their receivers have had before:
+//! Counting messages can't tell this from nodes that repeat their values on a timer, which is sound. So a link that carries
+//! the same few messages again and again only makes its sender one of the `suspects`. A `trial` decides, by holding
+//! messages back.
 //!
-//! - A timer goes on sending, and the nodes are cleared for the rest of the run.
-//! - A node that forwards copies falls silent, and resumes when the copies are released. If that
-//!   happens twice in a row, the values circle.
+//! That stalls nodes which wait for their answers, and **a diagnosis must not change a verdict.** So the trial takes place
+//! in the `epilogue`, after the final reads, where nothing is measured any more.
 //!
-//! Nodes that send their whole state don't return to an old one, so they get a trial only if they
-//! repeat it hundreds of times per second.
+//! Only copies that multiply or race can't wait so long, because their backlog would outlast any trial. They get an **early** trial
+//! as soon as they surge, pile up in the network, or keep a node from answering. If an early trial finds no circling, the
+//! recovery starts anew, and the results say that the figures may be distorted.
 
-use std::collections::HashMap;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+mod epilogue;
+mod suspects;
+mod trial;
+
+use std::ops::Range;
 use std::time::Duration;
 
 use gossiper_core::Instant;
 
+pub(super) use self::epilogue::Epilogue;
+use self::suspects::{Content, Link, SURGE, Suspects, Suspicion};
+use self::trial::{Finding, Trial};
 use super::flow::Passage;
 use super::message::{Kind, Message};
-use super::{Cut, Run};
+use super::{Cut, Phase, Run};
 use crate::network::Address;
+use crate::propagation::Spread;
 
-/// A trial starts when this many contents have each returned to a link this often, after others.
-const SUSPECTS: u32 = 3;
-const RETURNS: u32 = 8;
-/// It also starts when a link has carried one content this often, at most this far apart on average.
-/// Copies that multiply crowd out later values, and soon leave a backlog that outlasts any trial.
-const SURGE: u32 = 256;
-const SURGE_INTERVAL: Duration = Duration::from_millis(5);
-/// A node has fallen silent after this many of its usual intervals, within these bounds. A slower
-/// repetition gets no trial, because holding messages for longer could fail a sound node.
-const SILENT_INTERVALS: u32 = 4;
-const SILENCE_MIN: Duration = Duration::from_secs(1);
-const SILENCE_MAX: Duration = Duration::from_secs(4);
-/// A busy node may forward a copy this long after it was delivered.
-const BACKLOG: Duration = Duration::from_secs(3);
-/// A node has resumed when it has sent the content this often. A late retry sends it once.
-const RESUMED: u32 = 2;
-/// How often a node must fall silent and resume.
-const CYCLES: u32 = 2;
-/// Trials without a result after which the nodes are cleared.
+/// A node has a backlog if it has left a `read` unanswered for this long. The backlog more than doubles until the trial
+/// takes effect, and must then stay below the 3 s that a trial allows for.
+const BACKLOG_MIN: Duration = Duration::from_millis(500);
+/// Copies that don't multiply still add up to millions of messages if their circle is fast. So a content that has returned
+/// as often as in a surge, and within this many hops each time, gets an early trial. Timers are rarely so fast.
+const CIRCLE_HOPS_MAX: f64 = 6.0;
+/// The most early trials, and the most trials in the epilogue.
 const TRIALS_MAX: u32 = 3;
-/// Contents that are remembered, and messages that are held. With more, the nodes are cleared.
-const CONTENTS_MAX: usize = 1 << 18;
+/// The most messages that are held. With more, the nodes are cleared.
 const HELD_MAX: usize = 1 << 18;
-
-/// A sender and a receiver.
-type Link = (usize, usize);
-
-/// A hash of a message's type and values.
-#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-struct Content(u64);
-
-impl Content {
-    /// `None` for replies, and for messages without values.
-    fn of(kind: Kind, is_reply: bool, values: &[u32]) -> Option<Self> {
-        let mut hasher = DefaultHasher::new();
-        (kind.0, values).hash(&mut hasher);
-        (!is_reply && !values.is_empty()).then(|| Self(hasher.finish()))
-    }
-}
-
-/// The deliveries of one content on one link.
-#[derive(Debug)]
-struct Deliveries {
-    first: Instant,
-    count: u32,
-    /// Those that came after another content, apart from the first.
-    returns: u32,
-}
-
-#[derive(Debug)]
-struct LinkState {
-    last: Content,
-    /// The contents that have returned often enough.
-    suspects: u32,
-}
-
-#[derive(Debug)]
-struct Trial {
-    link: Link,
-    content: Content,
-    /// A value in the content, and how often the link had carried it.
-    value: u32,
-    deliveries: u32,
-    silence: Duration,
-    stage: Stage,
-    /// How often the sender has fallen silent and resumed.
-    cycles: u32,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Stage {
-    /// When the sender last got the content, and when it last got or sent it.
-    Holding { received: Instant, active: Instant },
-    /// The content passes again, and the sender has sent it this often.
-    Released { since: Instant, sends: u32 },
-}
 
 #[derive(Debug, Default)]
 enum State {
@@ -112,10 +53,14 @@ enum State {
 #[derive(Debug, Default)]
 pub(super) struct Circling {
     state: State,
+    suspects: Suspects,
+    /// When a link last carried a content that could be tried.
+    suspected_at: Option<Instant>,
+    /// The early trials so far, or those of the epilogue.
     trials: u32,
-    deliveries: HashMap<(Link, Content), Deliveries>,
-    links: HashMap<Link, LinkState>,
     held: Vec<(Link, Content, Message)>,
+    /// From the first message that an early trial has held to the last release.
+    disturbed: Option<Range<Instant>>,
 }
 
 impl Circling {
@@ -128,143 +73,176 @@ impl Circling {
         matches!(self.state, State::Circling)
     }
 
-    /// When the current stage of a trial ends, unless the sender does something.
+    /// When the current stage of a trial ends, unless the suspect does something.
     pub(super) fn next_due(&self) -> Option<Instant> {
         let State::Trying(trial) = &self.state else { return None };
-        let (Stage::Holding { active: since, .. } | Stage::Released { since, .. }) = trial.stage;
-        Some(since + trial.silence)
+        Some(trial.next_due())
     }
 
-    pub(super) fn on_passage(&mut self, passage: &Passage<'_>, kind: Kind) {
-        let content = Content::of(kind, passage.is_reply, passage.values);
-        let (Some(content), Some(at)) = (content, passage.arrived) else { return };
-        match &mut self.state {
-            State::Cleared | State::Circling => return,
-            State::Watching if self.deliveries.len() >= CONTENTS_MAX => return,
-            State::Trying(trial) if (trial.link.0, trial.content) == (passage.to, content) => {
-                if let Stage::Holding { received, active } = &mut trial.stage {
-                    (*received, *active) = (at, at);
-                }
-            }
-            State::Watching | State::Trying(_) => {}
-        }
-        let link = (passage.from, passage.to);
-        let state = self.links.entry(link).or_insert(LinkState { last: content, suspects: 0 });
-        let seen = self.deliveries.entry((link, content));
-        let seen = seen.or_insert(Deliveries { first: at, count: 0, returns: 0 });
-        seen.count += 1;
-        if std::mem::replace(&mut state.last, content) != content && seen.count > 1 {
-            seen.returns += 1;
-            state.suspects += u32::from(seen.returns == RETURNS);
-        }
-        let interval = (at - seen.first) / seen.count;
-        let silence = SILENCE_MIN.max(interval * SILENT_INTERVALS);
-        let is_surge = seen.count >= SURGE && interval <= SURGE_INTERVAL;
-        let is_suspect = is_surge || seen.returns >= RETURNS && state.suspects >= SUSPECTS;
-        if matches!(self.state, State::Watching) && is_suspect && silence <= SILENCE_MAX {
-            self.trials += 1;
-            let (value, deliveries) = (passage.values[0], seen.count);
-            let stage = Stage::Holding { received: at, active: at };
-            self.state = State::Trying(Trial {
-                link,
-                content,
-                value,
-                deliveries,
-                silence,
-                stage,
-                cycles: 0,
-            });
-        }
+    /// When the recovery counts as started, if its phase has started at `quiet`. `None` during a trial.
+    pub(super) fn recovery_since(&self, quiet: Instant) -> Option<Instant> {
+        let released = self.disturbed.as_ref().map_or(quiet, |disturbed| disturbed.end);
+        (!self.is_trying()).then_some(quiet.max(released))
     }
 }
 
 impl Run {
-    /// Sends a message between nodes during a trial, or holds it back.
-    pub(super) fn send_on_trial(&mut self, link: Link, message: Message) {
-        let (from, to) = link;
-        if let Some(content) =
-            Content::of(message.kind, message.reading.is_reply, &message.reading.values)
-        {
-            self.on_trial_send(link, content);
-            // A node that was killed may need what it had before.
-            let is_copy =
-                self.kills[to] == 0 && self.circling.deliveries.contains_key(&(link, content));
-            if let State::Trying(trial) = &self.circling.state
-                && is_copy
-                && (trial.content != content || matches!(trial.stage, Stage::Holding { .. }))
-            {
-                self.circling.held.push((link, content, message));
-                if self.circling.held.len() > HELD_MAX {
-                    self.end_trial(State::Cleared);
-                }
-                return;
-            }
+    /// Watches a message between nodes whose fate is known, and starts a trial if one is due.
+    pub(super) fn watch_for_circling(&mut self, passage: &Passage<'_>, kind: Kind) {
+        let content = Content::of(kind, passage.is_reply, passage.values);
+        let finding = match &mut self.circling.state {
+            State::Cleared | State::Circling => return,
+            State::Trying(trial) => trial.on_passage(passage, content),
+            State::Watching => None,
+        };
+        if let Some(finding) = finding {
+            self.end_trial(finding);
         }
-        self.send(Address::Node(from), Address::Node(to), message);
+        let (Some(content), Some(at)) = (content, passage.arrived) else { return };
+        let link = (passage.from, passage.to);
+        let suspicion = self.circling.suspects.on_delivery(link, content, passage.sent, at);
+        let latency = self.config.mean_latency(1.0, 0.0);
+        let trial = suspicion.and_then(|it| Trial::new(it, passage.values[0], at, latency));
+        let Some(trial) = trial else { return };
+        self.circling.suspected_at = Some(at);
+        let has_room =
+            matches!(self.circling.state, State::Watching) && self.circling.trials < TRIALS_MAX;
+        if has_room && (self.epilogue.is_some() || self.is_urgent(&trial)) {
+            self.circling.trials += 1;
+            self.circling.state = State::Trying(trial);
+        }
     }
 
-    fn on_trial_send(&mut self, link: Link, content: Content) {
-        let now = self.now;
-        let State::Trying(trial) = &mut self.circling.state else { return };
-        if (trial.link, trial.content) != (link, content) {
-            return;
+    /// Whether there are so many copies that the trial can't wait for the epilogue.
+    fn is_urgent(&self, trial: &Trial) -> bool {
+        let Suspicion { deliveries, interval, is_surge, is_piled, .. } = trial.suspicion;
+        let is_fast =
+            deliveries >= SURGE && interval <= self.config.mean_latency(CIRCLE_HOPS_MAX, 0.0);
+        let read = self.silences.unanswered_read(trial.suspect());
+        let has_backlog = read.is_some_and(|since| since + BACKLOG_MIN <= self.now);
+        matches!(self.phase, Phase::Main | Phase::Drain | Phase::Quiet)
+            && !self.needs_copies(trial.suspect())
+            && (is_surge || is_fast || is_piled || has_backlog)
+    }
+
+    /// Whether a node was killed, and so may need what it had before.
+    fn needs_copies(&self, node: usize) -> bool {
+        self.kills[node] > 0 && self.epilogue.is_none()
+    }
+
+    /// Sends a message between nodes, unless a trial holds it back.
+    pub(super) fn send_or_hold(&mut self, link: Link, message: Message) {
+        let needs_copies = self.needs_copies(link.1);
+        let now = self.trial_time();
+        let Circling { state, suspects, held, disturbed, .. } = &mut self.circling;
+        let reading = &message.reading;
+        let State::Trying(trial) = state else { return self.pass(link, message) };
+        let Some(content) = Content::of(message.kind, reading.is_reply, &reading.values) else {
+            return self.pass(link, message);
+        };
+        let mut finding = trial.on_send(link, content, now);
+        let is_copy = !needs_copies && suspects.has_delivered(link, content);
+        if is_copy && trial.holds(link, content, reading.ids.own.is_some()) {
+            held.push((link, content, message));
+            finding = finding.or((held.len() > HELD_MAX).then_some(Finding::Timer));
+            if self.epilogue.is_none() {
+                disturbed.get_or_insert(now..now);
+            }
+        } else {
+            self.pass(link, message);
         }
-        match &mut trial.stage {
-            Stage::Holding { received, .. } if now - *received > BACKLOG.max(trial.silence) => {
-                self.end_trial(State::Cleared);
-            }
-            Stage::Holding { active, .. } => *active = now,
-            Stage::Released { sends, .. } if *sends + 1 < RESUMED => *sends += 1,
-            Stage::Released { .. } if trial.cycles + 1 < CYCLES => {
-                trial.cycles += 1;
-                trial.stage = Stage::Holding { received: now, active: now };
-            }
-            Stage::Released { .. } => {
-                let [from, to] = [link.0, link.1].map(|node| &self.config.nodes[node]);
-                let cause = format!(
-                    "Values keep circling. Your nodes forward every copy that they get: for example, \
-                     {from} sent {to} value {} at least {} times. Remember the values that a node has \
-                     seen, and forward a value only when it is new to the node.",
-                    trial.value, trial.deliveries
-                );
-                self.end_trial(State::Circling);
-                self.end(Cut::Stopped(cause.into()));
-            }
+        if let Some(finding) = finding {
+            self.end_trial(finding);
         }
     }
 
     /// The current stage of the trial has run out.
     pub(super) fn on_trial_due(&mut self) {
+        let now = self.trial_time();
         let State::Trying(trial) = &mut self.circling.state else { return };
-        let (sender, content) = (trial.link.0, trial.content);
-        let can_send = !self.faults.is_paused(sender) && !self.faults.is_down(sender);
-        if can_send && matches!(trial.stage, Stage::Holding { .. }) {
-            trial.stage = Stage::Released { since: self.now, sends: 0 };
-            return self.release_if(|held| held == content);
+        let content = trial.suspicion.content;
+        match trial.on_due(now) {
+            Some(finding) => self.end_trial(finding),
+            None => self.release_if(|held| held == content),
         }
-        self.end_trial(if self.circling.trials < TRIALS_MAX {
-            State::Watching
-        } else {
-            State::Cleared
-        });
     }
 
-    /// Ends a trial that the run has outlasted, so that its messages are counted.
+    /// Ends a trial without a finding, because a kill or a pause would explain a silence, or because the run is over.
     pub(super) fn abandon_trial(&mut self) {
-        if self.circling.is_trying() {
-            self.end_trial(State::Cleared);
-        }
+        self.end_trial(Finding::Unclear);
     }
 
-    fn end_trial(&mut self, result: State) {
-        self.circling.state = result;
+    fn end_trial(&mut self, finding: Finding) {
+        let State::Trying(Trial { suspicion, value, .. }) = self.circling.state else { return };
+        self.circling.state = match finding {
+            Finding::Timer => State::Cleared,
+            Finding::Circling => State::Circling,
+            Finding::Unclear => State::Watching,
+        };
         self.release_if(|_| true);
+        if self.circling.is_proven() {
+            let (from, to) = suspicion.link;
+            let [from, to] = [from, to].map(|node| &self.config.nodes[node]);
+            let cause = format!(
+                "Values keep circling. Your nodes forward every copy that they get: for example, \
+                 {from} sent {to} value {value} at least {} times. Remember the values that a node has \
+                 seen, and forward a value only when it is new to the node.",
+                suspicion.deliveries
+            );
+            self.end(Cut::Stopped(cause.into()));
+        }
     }
 
     fn release_if(&mut self, is_released: impl Fn(Content) -> bool) {
-        let released = self.circling.held.extract_if(.., |(_, content, _)| is_released(*content));
-        for ((from, to), _, message) in released.collect::<Vec<_>>() {
-            self.send(Address::Node(from), Address::Node(to), message);
+        let Circling { held, disturbed, .. } = &mut self.circling;
+        let released: Vec<_> =
+            held.extract_if(.., |(_, content, _)| is_released(*content)).collect();
+        if let Some(disturbed) = disturbed
+            && self.epilogue.is_none()
+            && !released.is_empty()
+        {
+            disturbed.end = self.now;
         }
+        released.into_iter().for_each(|(link, _, message)| self.pass(link, message));
+    }
+
+    /// Puts a message on the network. In the epilogue, no figure counts it.
+    fn pass(&mut self, (from, to): Link, message: Message) {
+        let (from, to) = (Address::Node(from), Address::Node(to));
+        match &self.epilogue {
+            Some(epilogue) => self.send_unrecorded(epilogue.now, from, to, message),
+            None => self.send(from, to, message),
+        }
+    }
+
+    fn trial_time(&self) -> Instant {
+        self.epilogue.as_ref().map_or(self.now, |epilogue| epilogue.now)
+    }
+
+    /// The time since the start of the main phase in which early trials have held messages.
+    fn disturbed(&self) -> Option<Range<Instant>> {
+        let Range { start, end } = self.circling.disturbed.clone()?;
+        Some(self.since_start(start)..self.since_start(end))
+    }
+
+    /// Excuses the values that died with their first node, if an early trial may have kept that node from sending them.
+    pub(super) fn excuse_stalled_values(&self, spreads: &mut [Spread]) {
+        let Some(disturbed) = self.disturbed() else { return };
+        for spread in spreads.iter_mut().filter(|it| it.arrived <= disturbed.end) {
+            let killed = self.propagation.origin_killed_at(spread);
+            let is_gone = self.propagation.arrivals(spread.value).all(|at| at.is_none());
+            spread.is_orphaned |=
+                spread.is_acknowledged && is_gone && killed >= Some(disturbed.start);
+        }
+    }
+
+    /// Says that early trials have held messages without finding circling values.
+    pub(super) fn disturbance_text(&self) -> Option<String> {
+        let Range { start, end } = self.disturbed().filter(|_| self.cut.is_none())?;
+        let [start, end] = [start, end].map(|at| (at - Instant::START).as_secs_f64());
+        Some(format!(
+            "Between {start:.1} s and {end:.1} s, gossiper held back repeated messages to look for circling \
+             values. If your nodes wait for answers, that has distorted the latencies and the number of messages."
+        ))
     }
 }

@@ -189,9 +189,12 @@ fn advice(results: &Results) -> String {
 
 #[test]
 fn values_that_circle_end_the_run_and_fail_it() {
-    for (nodes, latency_ms, within_ms) in [(5, 5, 5_000.0), (5, 100, 12_000.0), (25, 100, 8_000.0)]
+    // A grid of five nodes has one circle, so copies don't multiply there. Slow ones are found after the final reads.
+    for (nodes, latency_ms, limit_s, within_ms) in
+        [(5, 2, 60, 6_000.0), (5, 100, 6, 17_000.0), (25, 100, 60, 8_000.0)]
     {
-        let config = RunConfig { time_limit: Duration::from_secs(60), ..grid(nodes, latency_ms) };
+        let time_limit = Duration::from_secs(limit_s);
+        let config = RunConfig { time_limit, ..grid(nodes, latency_ms) };
         let results = results(config, design(Push::EveryCopy));
         let reasons = &results.reasons;
         assert_eq!(results.figures.valid, Verdict::Invalid, "{reasons:#?}");
@@ -212,9 +215,11 @@ fn copies_that_multiply_are_named_before_they_bury_the_nodes() {
 
 #[test]
 fn the_quiet_phase_waits_for_a_trial() {
-    let config = RunConfig { time_limit: Duration::from_secs(2), ..grid(5, 5) };
+    let (time_limit, quiet) = (Duration::from_secs(1), Some(Duration::from_secs(2)));
+    let config = RunConfig { time_limit, quiet, ..grid(5, 2) };
     let results = results(config, design(Push::EveryCopy));
-    assert!(results.phases_ms.quiet.is_some(), "{:?}", results.phases_ms);
+    let phases = results.phases_ms;
+    assert!(phases.quiet.is_some() && phases.last_reads.is_none(), "{phases:?}");
     assert!(results.reasons[0].contains("Values keep circling"), "{:#?}", results.reasons);
 }
 

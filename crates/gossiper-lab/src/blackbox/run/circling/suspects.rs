@@ -1,0 +1,122 @@
+//! Watches the links for messages that return again and again. Watching changes nothing in a run.
+
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::time::Duration;
+
+use gossiper_core::Instant;
+
+use crate::run::message::Kind;
+
+/// A link is suspect when this many contents have each returned to it this often, after others. Nodes that send their
+/// whole state don't return to an old state, so only a surge makes them suspect.
+const CONTENTS_MIN: u32 = 3;
+const RETURNS_MIN: u32 = 8;
+/// In a surge, a link has carried one content this often, at most this far apart on average.
+pub(super) const SURGE: u32 = 256;
+const SURGE_INTERVAL: Duration = Duration::from_millis(5);
+/// Copies pile up if this many of one content are in flight on one link. A node that waits for its answers has one there,
+/// and one more for each timeout.
+pub(super) const PILE: u32 = 8;
+/// The pairs of a link and a content that are remembered. Further pairs are never suspect.
+const CONTENTS_MAX: usize = 1 << 18;
+
+/// A sender and a receiver.
+pub(in crate::blackbox::run) type Link = (usize, usize);
+
+/// A message's type, and a hash of its values.
+#[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
+pub(super) struct Content {
+    pub(super) kind: u16,
+    values: u64,
+}
+
+impl Content {
+    /// `None` for replies, and for messages without values.
+    pub(super) fn of(kind: Kind, is_reply: bool, values: &[u32]) -> Option<Self> {
+        (!is_reply && !values.is_empty()).then(|| {
+            let mut hasher = DefaultHasher::new();
+            values.hash(&mut hasher);
+            Self { kind: kind.0, values: hasher.finish() }
+        })
+    }
+}
+
+/// A content that a link carries suspiciously often. The link's sender is the suspect.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Suspicion {
+    pub(super) link: Link,
+    pub(super) content: Content,
+    pub(super) deliveries: u32,
+    /// The mean time between two deliveries.
+    pub(super) interval: Duration,
+    pub(super) is_surge: bool,
+    pub(super) is_piled: bool,
+}
+
+/// The deliveries of one content on one link.
+#[derive(Debug)]
+struct Deliveries {
+    first: Instant,
+    count: u32,
+    /// Those that came after another content, apart from the first.
+    returns: u32,
+    /// The number of copies that were in flight together until this time.
+    pile: u32,
+    pile_until: Instant,
+}
+
+#[derive(Debug)]
+struct LinkState {
+    last: Content,
+    /// The number of contents that have returned often enough.
+    returning: u32,
+}
+
+/// The contents that each link has delivered.
+#[derive(Debug, Default)]
+pub(super) struct Suspects {
+    deliveries: HashMap<(Link, Content), Deliveries>,
+    links: HashMap<Link, LinkState>,
+}
+
+impl Suspects {
+    pub(super) fn has_delivered(&self, link: Link, content: Content) -> bool {
+        self.deliveries.contains_key(&(link, content))
+    }
+
+    pub(super) fn on_delivery(
+        &mut self,
+        link: Link,
+        content: Content,
+        sent: Instant,
+        at: Instant,
+    ) -> Option<Suspicion> {
+        if self.deliveries.len() >= CONTENTS_MAX && !self.has_delivered(link, content) {
+            return None;
+        }
+        let state = self.links.entry(link).or_insert(LinkState { last: content, returning: 0 });
+        let fresh = Deliveries { first: at, count: 0, returns: 0, pile: 0, pile_until: at };
+        let seen = self.deliveries.entry((link, content)).or_insert(fresh);
+        seen.count += 1;
+        if std::mem::replace(&mut state.last, content) != content && seen.count > 1 {
+            seen.returns += 1;
+            state.returning += u32::from(seen.returns == RETURNS_MIN);
+        }
+        if sent >= seen.pile_until {
+            (seen.pile, seen.pile_until) = (0, at);
+        }
+        seen.pile += 1;
+        let interval = (at - seen.first) / seen.count;
+        let is_surge = seen.count >= SURGE && interval <= SURGE_INTERVAL;
+        let keeps_returning = seen.returns >= RETURNS_MIN && state.returning >= CONTENTS_MIN;
+        (is_surge || keeps_returning).then_some(Suspicion {
+            link,
+            content,
+            deliveries: seen.count,
+            interval,
+            is_surge,
+            is_piled: seen.pile >= PILE,
+        })
+    }
+}

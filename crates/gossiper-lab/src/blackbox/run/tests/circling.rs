@@ -1,0 +1,308 @@
+//! A sound node is valid, with the same figures, whether or not gossiper can read its values.
+//!
+//! Only readable values can be suspected of circling, so a run with hidden values shows what the node does undisturbed.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
+
+use super::*;
+use crate::in_memory::{self, Program};
+use crate::seed::Stream;
+
+/// Values are hidden by adding this number.
+const HIDDEN: i64 = 1_000_000;
+
+/// The pairs of a peer and a value that one thread sends again and again.
+#[derive(Clone, Copy, Debug)]
+enum Threads {
+    One,
+    PerPeer,
+    PerValue,
+    PerPeerAndValue,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Waits {
+    Never,
+    ForEachAnswer,
+    /// With three requests open at a time.
+    InAWindow,
+    /// For each answer, and twice as long after each timeout.
+    WithBackoff,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Design {
+    threads: Threads,
+    waits: Waits,
+    timeout_ms: u64,
+    /// The sleep between two rounds of a thread.
+    pause_ms: u64,
+    /// Whether a node is among its own peers.
+    includes_itself: bool,
+    /// The mistake: a node also forwards each copy at once.
+    forwards_copies: bool,
+}
+
+#[derive(Default)]
+struct Thread {
+    jobs: Vec<(String, i64)>,
+    next_job: usize,
+    /// The deadline of each open request.
+    open: BTreeMap<u64, Instant>,
+    timeouts: u32,
+    asleep_until: Option<Instant>,
+}
+
+struct Node {
+    design: Design,
+    offset: i64,
+    memory: Memory,
+    threads: BTreeMap<(Option<String>, Option<i64>), Thread>,
+    last_id: u64,
+}
+
+impl Node {
+    fn learn(&mut self, value: i64) {
+        if !self.memory.values.insert(value) {
+            return;
+        }
+        for peer in &self.memory.peers {
+            let owner = match self.design.threads {
+                Threads::One => (None, None),
+                Threads::PerPeer => (Some(peer.clone()), None),
+                Threads::PerValue => (None, Some(value)),
+                Threads::PerPeerAndValue => (Some(peer.clone()), Some(value)),
+            };
+            self.threads.entry(owner).or_default().jobs.push((peer.clone(), value));
+        }
+    }
+}
+
+fn print(src: &str, dest: &str, body: &Value, out: &mut Vec<u8>) {
+    out.extend(format!("{}\n", json!({"src": src, "dest": dest, "body": body})).bytes());
+}
+
+impl Program for Node {
+    fn on_line(&mut self, now: Instant, line: &[u8], out: &mut Vec<u8>) {
+        let message: Value = serde_json::from_slice(line).unwrap();
+        let (src, body) = (message["src"].as_str().unwrap(), &message["body"]);
+        let kind = body["type"].as_str().unwrap();
+        let mut answer = reply(body, &format!("{kind}_ok"));
+        match kind {
+            "init" => self.memory.name = body["node_id"].as_str().unwrap().into(),
+            "topology" => {
+                let Memory { name, peers, .. } = &mut self.memory;
+                *peers = serde_json::from_value(body["topology"][&*name].clone()).unwrap();
+                peers.extend(self.design.includes_itself.then(|| name.clone()));
+            }
+            "read" => answer["messages"] = json!(self.memory.values),
+            "broadcast" | "tell" if self.design.forwards_copies => {
+                self.memory.values.insert(body["message"].as_i64().unwrap());
+                let is_target = |peer: &&String| *peer != src || **peer == self.memory.name;
+                for peer in self.memory.peers.iter().filter(is_target) {
+                    self.last_id += 1;
+                    let tell =
+                        json!({"type": "tell", "message": body["message"], "msg_id": self.last_id});
+                    print(&self.memory.name, peer, &tell, out);
+                }
+            }
+            "broadcast" | "tell" => self.learn(body["message"].as_i64().unwrap() % HIDDEN),
+            _ => {
+                let id = body["in_reply_to"].as_u64().unwrap();
+                for thread in self.threads.values_mut() {
+                    if thread.open.remove(&id).is_some() {
+                        thread.timeouts = 0;
+                    }
+                }
+                return self.on_wakeup(now, out);
+            }
+        }
+        print(&self.memory.name, src, &answer, out);
+        self.on_wakeup(now, out);
+    }
+
+    fn on_wakeup(&mut self, now: Instant, out: &mut Vec<u8>) {
+        let Design { waits, timeout_ms, pause_ms, .. } = self.design;
+        let window = if waits == Waits::InAWindow { 3 } else { 1 };
+        for thread in self.threads.values_mut() {
+            let expired = thread.open.extract_if(.., |_, deadline| *deadline <= now).count();
+            thread.timeouts += expired as u32;
+            thread.asleep_until.take_if(|until| *until <= now);
+            while thread.asleep_until.is_none() && thread.open.len() < window {
+                let Some((peer, value)) = thread.jobs.get(thread.next_job) else {
+                    (thread.next_job, thread.asleep_until) =
+                        (0, Some(now + Duration::from_millis(pause_ms)));
+                    break;
+                };
+                thread.next_job += 1;
+                self.last_id += 1;
+                let tell =
+                    json!({"type": "tell", "message": value + self.offset, "msg_id": self.last_id});
+                print(&self.memory.name, peer, &tell, out);
+                let timeout_ms = match waits {
+                    Waits::Never => continue,
+                    Waits::WithBackoff => (timeout_ms / 4) << thread.timeouts.min(2),
+                    Waits::ForEachAnswer | Waits::InAWindow => timeout_ms,
+                };
+                thread.open.insert(self.last_id, now + Duration::from_millis(timeout_ms));
+            }
+        }
+    }
+
+    fn next_wakeup(&self) -> Option<Instant> {
+        let times =
+            |thread: &Thread| thread.open.values().copied().chain(thread.asleep_until).min();
+        self.threads.values().filter_map(times).min()
+    }
+}
+
+/// The results of a run, and how long its nodes ran after the recovery.
+fn run(config: &RunConfig, design: Design, offset: i64) -> (Results, Duration) {
+    let start = |_, _| {
+        let (memory, threads, last_id) = Default::default();
+        Node { design, offset, memory, threads, last_id }
+    };
+    let run = Run::new(config.clone(), Box::new(io::sink())).unwrap();
+    let hosted = in_memory::play(run, start, &AtomicBool::new(false), &mut |_| {});
+    let after_recovery = hosted.ended - hosted.run.phases.last_reads.unwrap_or(hosted.ended);
+    (hosted.run.finish(About::default()).0, after_recovery)
+}
+
+fn small(nodes: usize, mean_ms: u32) -> RunConfig {
+    RunConfig {
+        latency: Latency { mean_ms, distribution: Distribution::Constant },
+        topology: Topology::Grid,
+        rate_hz: 5.0,
+        time_limit: Duration::from_secs(3),
+        quiet: Some(Duration::from_secs(6)),
+        ..config(nodes)
+    }
+}
+
+/// A loop around a synchronous request.
+const LOOP: Design = Design {
+    threads: Threads::PerPeer,
+    waits: Waits::ForEachAnswer,
+    timeout_ms: 5000,
+    pause_ms: 300,
+    includes_itself: false,
+    forwards_copies: false,
+};
+
+fn pick<T: Copy, const N: usize>(random: &mut Stream, mut choices: [T; N]) -> T {
+    random.shuffle(&mut choices);
+    choices[0]
+}
+
+#[test]
+fn a_sound_node_has_the_same_results_whether_or_not_its_values_are_readable() {
+    let threads = [Threads::One, Threads::PerPeer, Threads::PerValue, Threads::PerPeerAndValue];
+    let waits = [Waits::Never, Waits::ForEachAnswer, Waits::InAWindow, Waits::WithBackoff];
+    let cut = r#"[{"at_ms":500,"start":"partition","shape":"one","side":[0]},{"at_ms":1500,"stop":"all"}]"#;
+    let mut tried = 0;
+    for seed in 0..48 {
+        let random = &mut Stream::new(seed, "design");
+        let design = Design {
+            threads: threads[seed as usize % 4],
+            waits: waits[seed as usize / 4 % 4],
+            timeout_ms: pick(random, [1000, 2000, 4000]),
+            pause_ms: pick(random, [200, 300, 600]),
+            includes_itself: pick(random, [false, false, true]),
+            forwards_copies: false,
+        };
+        let nodes = pick(random, [2, 3, 4]);
+        let faults = plan(nodes, pick(random, ["[]", "[]", cut]));
+        let config = RunConfig { seed, faults, ..small(nodes, pick(random, [0, 2, 10])) };
+        let [(plain, overtime), (hidden, _)] = [0, HIDDEN].map(|it| run(&config, design, it));
+        let case = format!("seed {seed}, {design:?}");
+        assert_eq!(plain.figures.valid, Verdict::Valid, "{case}: {:#?}", plain.reasons);
+        let measured = |Results { figures, reasons, phases_ms, .. }: Results| {
+            let messages = figures.net.servers.messages;
+            (figures.valid, figures.stable_latency_ms, messages, reasons.len(), phases_ms.end)
+        };
+        assert_eq!(measured(plain), measured(hidden), "{case}");
+        assert!(overtime <= Duration::from_secs(15), "{case}: {overtime:?}");
+        tried += u32::from(overtime >= Duration::from_secs(3));
+    }
+    assert!(tried >= 36, "only {tried} nodes were suspected");
+}
+
+#[test]
+fn a_sound_node_that_surges_gets_its_whole_recovery_and_a_word_about_its_figures() {
+    for (threads, includes_itself) in [(Threads::PerPeerAndValue, false), (Threads::PerValue, true)]
+    {
+        let design = Design { threads, includes_itself, pause_ms: 4, ..LOOP };
+        let second = Duration::from_secs(1);
+        let config = RunConfig { time_limit: second, quiet: Some(second), ..small(2, 0) };
+        let (results, _) = run(&config, design, 0);
+        assert_eq!(results.figures.valid, Verdict::Valid, "{:#?}", results.reasons);
+        let word = results.reasons.iter().find(|it| it.contains("has distorted the latencies"));
+        let released_s: f64 = word.unwrap().split(' ').nth(4).unwrap().parse().unwrap();
+        let recovery_ms = results.phases_ms.last_reads.unwrap() - 1000.0 * released_s;
+        assert!(recovery_ms >= 950.0, "{word:?}: {:?}", results.phases_ms);
+    }
+}
+
+#[test]
+fn a_value_that_an_early_trial_has_kept_from_leaving_a_killed_node_is_not_lost() {
+    let design = Design { pause_ms: 4, timeout_ms: 1000, ..LOOP };
+    let mut orphaned = 0;
+    for victim in [0, 1] {
+        let kill = json!([{"at_ms": 2900, "start": "kill", "nodes": [victim]}]).to_string();
+        let quiet = Some(Duration::from_millis(1500));
+        let config = RunConfig { faults: plan(2, &kill), quiet, ..small(2, 0) };
+        let (results, _) = run(&config, design, 0);
+        assert_eq!(results.figures.valid, Verdict::Valid, "{:#?}", results.reasons);
+        orphaned += results.figures.set.orphaned;
+    }
+    assert!(orphaned > 0);
+}
+
+#[test]
+fn forwarded_copies_fail_however_they_circle() {
+    let cut = r#"[{"at_ms":0,"start":"partition","shape":"one","side":[0]}]"#;
+    // Four nodes form a ring, on which copies don't multiply.
+    for (nodes, latency_ms, includes_itself, faults, is_early) in [
+        (4, 50, false, "[]", false),
+        (4, 200, false, "[]", false),
+        (1, 1, true, "[]", true),
+        (3, 20, true, "[]", true),
+        (6, 20, false, "[]", true),
+        (9, 20, false, cut, true),
+    ] {
+        let design = Design { forwards_copies: true, includes_itself, ..LOOP };
+        let quiet = Some(Duration::from_secs(8));
+        let config = RunConfig { faults: plan(nodes, faults), quiet, ..small(nodes, latency_ms) };
+        let (results, overtime) = run(&config, design, 0);
+        let case = format!("{nodes} nodes, {latency_ms} ms: {:#?}", results.reasons);
+        assert_eq!(results.figures.valid, Verdict::Invalid, "{case}");
+        assert!(results.reasons[0].contains("Values keep circling"), "{case}");
+        assert_eq!(results.phases_ms.last_reads.is_none(), is_early, "{case}");
+        assert!(overtime <= Duration::from_secs(15), "{case}");
+    }
+}
+
+#[test]
+fn nothing_that_a_node_does_after_the_final_reads_counts() {
+    let mut cluster = Cluster::new(small(2, 50), |memory, src, body| {
+        let mut sent = straight(memory, src, body);
+        if body["type"] == "broadcast" && body["msg_id"].is_null() {
+            sent.push((src.to_owned(), body.clone()));
+        }
+        sent
+    });
+    cluster.play_until(Instant(10_000_000_000));
+    assert!(cluster.run.epilogue.is_some() && cluster.run.phase() == Phase::Final);
+    let now = Instant(10_000_000_000);
+    cluster.run.on_line(now, 0, b"no JSON");
+    cluster.run.on_stderr(0, "Traceback (most recent call last):");
+    cluster.run.on_stderr(0, "TimeoutError: no answer");
+    cluster.run.on_exit(now, 0, "exit code 1", "");
+    assert_eq!(cluster.run.phase(), Phase::Over);
+    let (results, _, net) = cluster.finish();
+    assert_eq!(results.figures.valid, Verdict::Valid);
+    assert!(results.reasons.iter().all(|it| it.contains("flood")), "{:#?}", results.reasons);
+    let messages = results.figures.net.servers.messages + results.figures.net.clients.messages;
+    assert_eq!(net.len() as u64, messages);
+}
