@@ -21,6 +21,8 @@ pub(crate) const SKIP_THE_SENDER: &str =
     "To save messages, don't send a value back to the node that it came from.";
 pub(crate) const FEWER_EMPTY: &str =
     "To save messages, send those without values less often, or not at all.";
+pub(crate) const CONFIRM_AT_ONCE: &str = "Answer a client's `broadcast` at once, and pass the value on afterwards: a client \
+                                          starts its next operation only after the answer.";
 const FEWER_HOPS: &str = "To be faster, let values take fewer hops: instead of the neighbors from \
                           `topology`, a node can choose its own.";
 const SHORTER_WAITS: &str = "To be faster, let values wait less in your nodes: send batches and rounds at shorter intervals.";

@@ -56,6 +56,9 @@ impl Run {
         if let Some(cause) = self.restarted_ids_cause() {
             return vec![cause];
         }
+        if self.is_storm(evidence) {
+            return vec![Cause::new(self.storm_text(evidence), None)];
+        }
         // Retries into a partition can be many, and don't explain a value that the partition lost.
         let is_lost_in_fault = evidence.gaps.are_overdue() && self.messages_dropped() > 0;
         if self.is_flooded(evidence.spreads) && !is_lost_in_fault {
@@ -102,6 +105,29 @@ impl Run {
         let seconds = self.since_start(self.now).0 / 1_000_000_000;
         let most = STORM_FACTOR * nodes * nodes * (values + nodes + VALUES_PER_S * seconds);
         spreads.iter().any(|spread| spread.is_acknowledged) && self.journal.servers.messages > most
+    }
+
+    /// Whether the silent nodes don't hang, but are busy with a flood: each has answered its peers more often during its
+    /// silence than a flood over all links would ask of it. A node that hangs may still send on a timer, but answers nobody.
+    pub(super) fn is_storm(&self, evidence: &Evidence<'_>) -> bool {
+        let needed = (evidence.spreads.len() * self.config.nodes.len()) as u64;
+        !evidence.hanging.is_empty()
+            && evidence.hanging.iter().all(|node| node.peer_answers > needed)
+            && self.is_flooded(evidence.spreads)
+    }
+
+    fn storm_text(&self, evidence: &Evidence<'_>) -> String {
+        let nodes = evidence.hanging.iter();
+        let names: Vec<&str> = nodes.clone().map(|it| &*self.config.nodes[it.node]).collect();
+        let since = nodes.map(|it| self.since_start(it.since)).max().unwrap_or_default();
+        format!(
+            "Your nodes flood the network: {} messages for {} values. From {:.1} s on, {} kept answering \
+             peers, but left clients without an answer.",
+            self.journal.servers.messages,
+            evidence.spreads.len(),
+            since.0 as f64 / 1e9,
+            text::names(&names)
+        )
     }
 
     fn flood_text(&self, values: usize) -> String {

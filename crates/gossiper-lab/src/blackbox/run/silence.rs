@@ -19,6 +19,11 @@ struct Silence {
     other: Option<Instant>,
     /// The same for requests of any type.
     any: Option<Instant>,
+    /// The answers that it has given its peers while a client waited, since it last answered a client, and when it gave the last one.
+    peer_answers: u64,
+    last_peer_answer: Instant,
+    /// Whether it has answered a broadcast before an older `read`, which a mere backlog doesn't explain.
+    has_skipped_read: bool,
 }
 
 /// A node that hangs: it runs, no fault affects it, and it has stopped answering.
@@ -29,6 +34,8 @@ pub(super) struct Hanging {
     pub(super) only: Option<&'static str>,
     /// When it got the first request that it didn't answer.
     pub(super) since: Instant,
+    /// The answers that it gave its peers instead; 0 unless it went on with that until the end.
+    pub(super) peer_answers: u64,
 }
 
 /// The silence of each node.
@@ -135,6 +142,14 @@ impl Silence {
             (Some(_), _, _) => (Some("broadcast"), first),
             _ => (Some("read"), first),
         };
-        Some(Hanging { node, only, since })
+        let is_busy = only != Some("broadcast")
+            && !self.has_skipped_read
+            && end <= self.last_peer_answer + CLIENT_TIMEOUT;
+        Some(Hanging {
+            node,
+            only,
+            since,
+            peer_answers: if is_busy { self.peer_answers } else { 0 },
+        })
     }
 }

@@ -4,6 +4,7 @@ mod advice;
 mod circling;
 mod evidence;
 mod fairness;
+mod screens;
 mod tracebacks;
 mod unique_ids;
 mod verdicts;

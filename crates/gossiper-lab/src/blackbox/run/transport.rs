@@ -82,7 +82,9 @@ impl Run {
             Address::Node(dest) => {
                 self.probes.on_contact(node, now);
                 self.machine.sends.all.add(self.since_start(now));
-                if !message.reading.is_reply {
+                if message.reading.is_reply {
+                    self.silences.on_peer_answer(node, now);
+                } else {
                     self.probes.on_initiative(node, now);
                     self.on_initiative(node, message.reading.shape.format);
                 }

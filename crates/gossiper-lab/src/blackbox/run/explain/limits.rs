@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::clients::WaitingClients;
 use super::lost::OPAQUE;
 use super::rows::Teller;
 use super::story::{Need, Story, span};
@@ -20,6 +21,7 @@ const EARLIER_MAX: usize = 2;
 #[derive(Debug)]
 pub(in crate::blackbox::run) struct Limits {
     waste: Story,
+    waiting_clients: Option<WaitingClients>,
     median: Delay,
     slowest: Delay,
     /// How long a busy machine may have held a value up at each hop.
@@ -77,6 +79,7 @@ impl Limits {
         };
         Self {
             waste: traffic.waste(per_op),
+            waiting_clients: WaitingClients::of(traffic, per_op),
             median: tell("median", journeys.get(journeys.len() / 2)),
             slowest: tell("slowest", journeys.last()),
             lag,
@@ -86,7 +89,7 @@ impl Limits {
     fn of_limit(&self, limit: &LimitOutcome) -> Story {
         // The figure is the path of a number in `results.json`.
         let Delay { mut story, path } = match limit.figure.strip_prefix("stable_latency_ms.") {
-            None => return self.waste.clone(),
+            None => return self.of_messages(limit.limit),
             Some("0.5") => self.median.clone(),
             Some(_) => self.slowest.clone(),
         };
@@ -94,6 +97,14 @@ impl Limits {
         story
             .advice
             .extend(path.into_iter().flat_map(|path| advice::on_latency(path, self.lag, limit)));
+        story
+    }
+
+    fn of_messages(&self, limit: f64) -> Story {
+        let mut story = self.waste.clone();
+        if let Some(clients) = &self.waiting_clients {
+            clients.add_to(&mut story, limit);
+        }
         story
     }
 

@@ -10,7 +10,9 @@
 //! | No node sent the value there. | `unsent` |
 //! | The value arrived, and reads lack it. | `unstored` |
 //! | A node hangs, crashes, or prints a wrong line. | `silent` |
+//! | Nodes are too busy with each other to answer their clients. | `storm` |
 //! | There are too many messages. | `waste` |
+//! | There are too few operations for those messages. | `clients` |
 //! | Values are too slow. | `limits` |
 //!
 //! A sentence states what the messages show, and never what the program's code looks like, or what a node would have
@@ -20,6 +22,7 @@
 //! kind of failure there is, such as a flood, a hang, or a lost value.
 
 mod abandoned;
+mod clients;
 mod diagnoses;
 mod limits;
 mod links;
@@ -27,6 +30,7 @@ mod lost;
 mod rows;
 mod silent;
 mod statistics;
+mod storm;
 mod story;
 mod traffic;
 mod transcript;
@@ -147,7 +151,10 @@ impl<'a> Examiner<'a> {
                 mistakes.iter().all(|mistake| !mistake.is_fatal()) && unanswered.is_none();
             loss().filter(|_| is_harmless).unwrap_or_else(|| traffic.mistake(node))
         } else if let Some(first) = evidence.hanging.iter().min_by_key(|hanging| hanging.since) {
-            traffic.silence(first.node, traffic.ms(first.since))
+            match run.is_storm(evidence) {
+                true => traffic.storm(first.node, traffic.ms(first.since)),
+                false => traffic.silence(first.node, traffic.ms(first.since)),
+            }
         } else {
             // Without a fault, the requests that got no answer are the likelier cause of a loss.
             let loss = loss().filter(|_| unanswered.is_none() || run.messages_dropped() > 0);

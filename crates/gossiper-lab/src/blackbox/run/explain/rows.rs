@@ -204,19 +204,25 @@ impl<'a> Teller<'a> {
     }
 
     /// Quotes what a node logged within some ms after a moment. Complaints are preferred, and then
-    /// lines that name the value.
+    /// lines that name the value. Other lines are left out if they are about another value, or about a read.
     pub(super) fn log(&mut self, node: usize, since: Time, within_ms: u64) {
-        let value = self.value.map(|value| value.to_string());
+        let values = self.traffic.values();
         let rank = |line: &str| {
             let lowercase = line.to_lowercase();
-            let mut words = line.split(|char: char| !char.is_alphanumeric());
             let is_complaint = COMPLAINTS.iter().any(|part| lowercase.contains(part));
-            (is_complaint, words.any(|word| Some(word) == value.as_deref()))
+            (
+                is_complaint,
+                self.value.is_some_and(|value| words(line).any(|it| it.parse() == Ok(value))),
+            )
+        };
+        let is_other_topic = |word: &str| {
+            word.eq_ignore_ascii_case("read") || word.parse().is_ok_and(|it| values.contains(&it))
         };
         let is_soon_after = |at: Time| since < at && at.ms <= since.ms + within_ms;
         let all = self.traffic.run.transcript.logs[node].iter();
         let soon_after = all.filter(|line| is_soon_after(self.traffic.time(line.at)));
         let mut lines: Vec<String> = soon_after.map(|line| line.text.clone()).collect();
+        lines.retain(|line| rank(line) != (false, false) || !words(line).any(is_other_topic));
         let best = lines.iter().map(|line| rank(line)).max();
         lines.retain(|line| Some(rank(line)) == best);
         lines.dedup();
@@ -236,6 +242,18 @@ impl<'a> Teller<'a> {
             }
         }
     }
+}
+
+/// The words and numbers of a log line, without those of a date or a time such as `12:00:07`.
+fn words(line: &str) -> impl Iterator<Item = &str> {
+    let is_time = |part: &&str| {
+        let joins_digits = |it: &[u8]| {
+            it[0].is_ascii_digit() && b":/-.".contains(&it[1]) && it[2].is_ascii_digit()
+        };
+        part.as_bytes().windows(3).any(joins_digits)
+    };
+    let parts = line.split([' ', '\t', '"']).filter(move |part| !is_time(part));
+    parts.flat_map(|part| part.split(|char: char| !char.is_alphanumeric()))
 }
 
 /// Whether an event ends an earlier fault. A new fault replaces one of its own kind.

@@ -207,11 +207,12 @@ pub(super) fn leaves_the_link_unused(teller: &mut Teller<'_>, gap: Gap, _: &[Gap
             teller.names(traffic.neighbors(from))
         ));
     }
-    if has_messages && !traffic.nodes().any(|from| is_used((from, gap.to))) {
+    if has_messages && !traffic.nodes().any(|from| from != gap.to && is_used((from, gap.to))) {
+        let other = if is_used((gap.to, gap.to)) { "other " } else { "" };
         teller
             .story
             .facts
-            .insert(0, format!("No node ever sent {} a value.", traffic.name(gap.to)));
+            .insert(0, format!("No {other}node ever sent {} a value.", traffic.name(gap.to)));
     }
     true
 }
