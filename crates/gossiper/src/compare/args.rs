@@ -9,10 +9,10 @@ use gossiper_lab::network::Latency;
 use gossiper_lab::topology::Topology;
 
 use crate::exit;
-use crate::flags::{ClockArgs, seconds, seconds_or_zero};
+use crate::flags::{ClockArgs, NodeNames, seconds, seconds_or_zero};
 
 /// Most nodes in a cluster: each is a process.
-const NODES_MAX: u64 = 500;
+const NODES_MAX: usize = 500;
 const VALUES_MAX: u64 = 1000;
 /// Most runs in a comparison. They would take about half an hour.
 pub(super) const RUNS_MAX: u64 = 1000;
@@ -45,9 +45,9 @@ pub(crate) struct CompareArgs {
     #[arg(value_name = "PROGRAM", required = true)]
     pub(super) programs: Vec<String>,
 
-    /// The number of nodes, from 2 to 500
-    #[arg(long, value_name = "N", default_value = "10", value_delimiter = ',', value_parser = whole::<2, NODES_MAX>, help_heading = VARY)]
-    nodes: Vec<u64>,
+    /// The number of nodes, n1 to nN, from 2 to 500; or n0..n4 for Maelstrom's names
+    #[arg(long, value_name = "N", default_value = "10", value_delimiter = ',', value_parser = nodes, help_heading = VARY)]
+    nodes: Vec<NodeNames>,
 
     /// The share of messages between nodes that is lost, such as 0.1 or 10%
     #[arg(long, value_name = "SHARE", value_delimiter = ',', value_parser = share, help_heading = VARY)]
@@ -133,6 +133,11 @@ impl CompareArgs {
         }
     }
 
+    /// The number in the first name of a cluster with so many nodes.
+    pub(super) fn first_name(&self, count: usize) -> usize {
+        self.nodes.iter().find(|nodes| nodes.count == count).map_or(1, |nodes| nodes.first)
+    }
+
     /// Each combination of the values that vary, once.
     pub(super) fn settings(&self) -> Result<Vec<Setting>, String> {
         let losses = if self.loss.is_empty() { &[0.0][..] } else { &self.loss };
@@ -142,11 +147,16 @@ impl CompareArgs {
             return Err(format!("{count} settings are more than {RUNS_MAX}: vary fewer values"));
         }
         let mut settings = Vec::new();
-        for &nodes in &self.nodes {
+        for &NodeNames { first, count: nodes } in &self.nodes {
+            if first != self.first_name(nodes) {
+                return Err(format!(
+                    "--nodes has {nodes} nodes twice, from n0 and from n1: leave out one of them"
+                ));
+            }
             for &loss in losses {
                 for partition in &partitions {
                     let partition_ms = partition.as_millis() as u64;
-                    let setting = Setting { nodes: nodes as usize, loss, partition_ms };
+                    let setting = Setting { nodes, loss, partition_ms };
                     if !settings.contains(&setting) {
                         settings.push(setting);
                     }
@@ -186,6 +196,10 @@ impl CompareArgs {
 fn whole<const MIN: u64, const MAX: u64>(text: &str) -> Result<u64, String> {
     let number = text.parse().ok().filter(|number| (MIN..=MAX).contains(number));
     number.ok_or_else(|| format!("write a whole number from {MIN} to {MAX}"))
+}
+
+fn nodes(text: &str) -> Result<NodeNames, String> {
+    NodeNames::parse(text, 1, 2..=NODES_MAX)
 }
 
 fn share(text: &str) -> Result<f64, String> {

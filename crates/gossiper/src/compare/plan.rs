@@ -19,6 +19,8 @@ const SETTLING: Duration = Duration::from_millis(300);
 /// One run.
 pub(super) struct Job<'a> {
     pub(super) setting: Setting,
+    /// The number in the first node's name.
+    first_name: usize,
     pub(super) name: &'a str,
     pub(super) program: &'a Program,
     pub(super) seed: u64,
@@ -59,9 +61,10 @@ impl<'a> Plan<'a> {
     pub(super) fn jobs(&self) -> Vec<Job<'_>> {
         let mut jobs = Vec::new();
         for &setting in &self.settings {
+            let first_name = self.args.first_name(setting.nodes);
             for (name, program) in &self.programs {
                 let seeds = (0..self.args.seeds).map(|place| self.args.seed.wrapping_add(place));
-                jobs.extend(seeds.map(|seed| Job { setting, name, program, seed }));
+                jobs.extend(seeds.map(|seed| Job { setting, first_name, name, program, seed }));
             }
         }
         jobs
@@ -94,7 +97,7 @@ pub(super) fn play(
         reports_stderr: false,
         owns_children: false,
     };
-    let run = design.run(&job.setting, job.seed).map_err(crash)?;
+    let run = design.run_from(job.first_name, &job.setting, job.seed).map_err(crash)?;
     let mut observe = |report: Report<'_>| {
         if let Report::Tick(run, now) = report
             && run.main_since().is_some_and(|start| now >= start + LOAD + SETTLING)

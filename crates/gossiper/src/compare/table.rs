@@ -82,9 +82,10 @@ fn notes(comparison: &Comparison, is_piped: bool) -> Vec<String> {
     }
     if unfinished().any(|row| row.still_sending) {
         let s = comparison.time_limit_ms as f64 / 1000.0;
-        notes.push(format!(
-            "Beyond the run: after {s} s, the nodes may send more. Raise --time-limit."
-        ));
+        // More time doesn't help a program with a mistake, such as messages to a node that doesn't exist.
+        let is_slow = unfinished().any(|row| row.still_sending && row.problems.is_empty());
+        let advice = if is_slow { " Raise --time-limit." } else { "" };
+        notes.push(format!("Beyond the run: after {s} s, the nodes may send more.{advice}"));
     }
     if !is_piped && rows().any(|row| empty_replies(row).is_some()) {
         notes.push("The messages after a + are replies that brought no new value.".into());

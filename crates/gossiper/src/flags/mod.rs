@@ -1,6 +1,7 @@
 //! The flags and the values that several commands share.
 
 mod clock;
+mod names;
 
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ pub(crate) use gossiper_node::flags::{duration, note};
 pub(crate) use gossiper_node::flags::{duration_or_zero, positive};
 
 pub(crate) use self::clock::ClockArgs;
+pub(crate) use self::names::NodeNames;
 
 /// Longest time that is given in seconds: a day.
 const SECONDS_MAX: Duration = Duration::from_secs(86_400);

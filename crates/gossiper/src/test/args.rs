@@ -10,7 +10,7 @@ use gossiper_lab::network::{Distribution, Latency};
 use gossiper_lab::topology::Topology;
 
 use super::challenge::{ChallengeArg, WorkloadArg};
-use crate::flags::{ClockArgs, seconds, seconds_or_zero};
+use crate::flags::{ClockArgs, NodeNames, seconds, seconds_or_zero};
 use crate::{exit, program};
 
 /// Most nodes: each is a process.
@@ -71,15 +71,15 @@ pub(crate) struct TestArgs {
     #[arg(long, value_name = "FILE")]
     pub(super) bin: Option<String>,
 
-    /// The number of nodes, n0 to n(N-1) [default: the five nodes n1 to n5]
+    /// The number of nodes, n0 to n(N-1); or their names, such as n1,n2 or n1..n5 [default: n1..n5]
     #[arg(
         long = "nodes",
         visible_alias = "node-count",
         value_name = "N",
-        value_parser = count::<NODES_MAX>,
+        value_parser = nodes,
         help_heading = CLUSTER
     )]
-    pub(super) node_count: Option<usize>,
+    pub(super) nodes: Option<NodeNames>,
 
     /// Mean latency between nodes, in whole ms or with a unit [default: 0]
     #[arg(long, value_name = "MS", value_parser = Latency::parse_ms, help_heading = CLUSTER)]
@@ -213,7 +213,7 @@ impl TestArgs {
     /// A flag that changes a parameter of the broadcast challenges.
     pub(super) fn parameter_flag(&self) -> Option<&'static str> {
         let flags = [
-            ("--nodes", self.node_count.is_some()),
+            ("--nodes", self.nodes.is_some()),
             ("--time-limit", self.time_limit.is_some()),
             ("--rate", self.rate.is_some()),
             ("--latency", self.latency.is_some()),
@@ -315,6 +315,18 @@ impl TargetArg {
 fn count<const MAX: usize>(text: &str) -> Result<usize, String> {
     let number = text.parse().ok().filter(|number| (1..=MAX).contains(number));
     number.ok_or_else(|| format!("write a whole number from 1 to {MAX}"))
+}
+
+/// Also takes Maelstrom's list of names.
+fn nodes(text: &str) -> Result<NodeNames, String> {
+    if !text.starts_with('n') || text.contains("..") {
+        return NodeNames::parse(text, 0, 1..=NODES_MAX);
+    }
+    let given: Vec<&str> = text.split(',').map(str::trim).collect();
+    let mut lists = [0, 1].into_iter().map(|first| NodeNames { first, count: given.len() });
+    lists.find(|list| list.count <= NODES_MAX && list.names() == given).ok_or_else(|| {
+        format!("write up to {NODES_MAX} names that count up from n0 or from n1, such as n1,n2,n3")
+    })
 }
 
 fn seed(text: &str) -> Result<u64, String> {

@@ -22,8 +22,10 @@ const RATE_HZ: f64 = 5.0;
 pub(super) fn config(args: &TestArgs, seed: u64) -> Result<RunConfig, Failure> {
     let preset = args.challenge.map(|challenge| challenge.parameters());
     let of_preset = |field: fn(&Parameters) -> f64| preset.as_ref().map(field);
-    let count = args.node_count.or(preset.map(|preset| preset.nodes));
-    let nodes = RunConfig::node_names(count);
+    let nodes = match args.nodes {
+        Some(nodes) => nodes.names(),
+        None => RunConfig::node_names(preset.map(|preset| preset.nodes)),
+    };
     let time_limit = args.time_limit.or(preset.map(|preset| preset.time_limit));
     let time_limit = time_limit.unwrap_or(TIME_LIMIT);
     let mean_ms = args.latency.or(preset.map(|preset| preset.latency_ms)).unwrap_or(0);

@@ -24,6 +24,8 @@ fn bad_arguments_are_explained_and_end_with_254() {
         ),
         (&["--node-count", "0"], "a whole number from 1 to 10000"),
         (&["--node-count", "five"], "a whole number from 1 to 10000"),
+        (&["--nodes", "n1,n3"], "names that count up from n0 or from n1"),
+        (&["--nodes", "n2..n4"], "names such as n0..n4"),
         (&["--time-limit", "0"], "a time from 1ms to 24h, such as 20, 20s, or 2m"),
         (&["--time-limit", "-3"], "a time from 1ms to 24h, such as 20, 20s, or 2m"),
         (&["--time-limit", "nan"], "a time from 1ms to 24h, such as 20, 20s, or 2m"),
@@ -124,6 +126,21 @@ fn a_folder_that_cannot_be_made_is_reported() {
     let run = refused(&["--bin", fixture_path().to_str().unwrap(), "--out", &file]);
     assert_eq!(run.code, Some(255), "{run}");
     assert!(run.stderr.contains("cannot make the folder of the results"), "{run}");
+}
+
+#[test]
+fn nodes_are_given_by_their_number_or_by_their_names() {
+    for (nodes, names) in [("2", "n0 n1"), ("n1", "n1"), ("n1,n2", "n1 n2"), ("n0..n2", "n0 n1 n2")]
+    {
+        let flags =
+            ["--nodes", nodes, "--time-limit", "2", "--seed", "1", "--virtual", "--out", "out"];
+        let run = Running::start(&flags).finish();
+        run.expect(0, true);
+        assert_eq!(
+            run.results()["plan"]["nodes"],
+            serde_json::json!(Vec::from_iter(names.split(' ')))
+        );
+    }
 }
 
 #[test]

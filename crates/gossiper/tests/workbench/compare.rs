@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::command::Scratch;
+use crate::command::{Running, Scratch};
 use crate::skip;
 
 fn compare(scratch: &Scratch, args: &[&str]) -> Output {
@@ -87,12 +87,51 @@ fn a_program_that_ends_is_quoted_before_the_table() {
     assert!(!page.contains("<b>no"));
 }
 
+/// A star around n0.
+const STAR: &str = r#"
+import json, sys
+seen = set()
+for line in sys.stdin:
+    message = json.loads(line)
+    body, kind = message["body"], message["body"]["type"]
+    def send(dest, **body): print(json.dumps({"src": message["dest"], "dest": dest, "body": body}), flush=True)
+    if kind == "init": me, nodes = body["node_id"], body["node_ids"]
+    if "message" in body and body["message"] not in seen:
+        seen.add(body["message"])
+        for peer in nodes[1:] if me == "n0" else ["n0"]: send(peer, type="tell", message=body["message"])
+    values = {"messages": sorted(seen)} if kind == "read" else {}
+    if kind != "tell": send(message["src"], type=kind + "_ok", in_reply_to=body["msg_id"], **values)
+"#;
+
+#[test]
+fn a_star_around_n0_is_led_to_the_names_that_it_needs() {
+    let Some(_) = skip::find_program(&["python3"]) else { return };
+    let scratch = Scratch::new();
+    scratch.file("star.py", STAR);
+    let printed = |nodes| {
+        let args = ["star.py", "--nodes", nodes, "--partition", "0", "--seeds", "1", "--virtual"];
+        String::from_utf8(compare(&scratch, &args).stdout).unwrap()
+    };
+    let without = printed("3");
+    assert!(without.contains("give --nodes n0..n2.") && !without.contains("Raise"), "{without}");
+    let with = printed("n0..n2,n0..n3");
+    assert!(with.matches("100 %").count() == 2 && !with.contains("n0"), "{with}");
+    let run =
+        Running::start_in(scratch, &["star.py", "--time-limit", "2", "--seed", "1", "--virtual"]);
+    let run = run.finish();
+    assert!(
+        run.code == Some(1) && run.stdout.matches("give --nodes n0..n4.").count() == 2,
+        "{run}"
+    );
+}
+
 #[test]
 fn what_cannot_work_is_refused_before_the_first_run() {
     let scratch = Scratch::new();
     for (args, code, says) in [
         ("true --loss 0,110%", 254, "write a share from 0 to 1"),
         ("true --nodes 1", 254, "write a whole number from 2 to 500"),
+        ("true --nodes 5,n0..n4", 254, "5 nodes twice"),
         ("true --time-limit 3", 254, "before its partition of 3 s"),
         ("true --time-limit 1 --partition 0", 254, "at least 2 s"),
         ("true --seeds 1000", 254, "2000 runs are more than 1000"),

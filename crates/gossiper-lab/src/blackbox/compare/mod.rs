@@ -99,9 +99,19 @@ impl Design {
     ///
     /// If a parameter is out of range.
     pub fn run(&self, setting: &Setting, seed: u64) -> Result<Run, String> {
+        self.run_from(1, setting, seed)
+    }
+
+    /// Like [`Self::run`], but the nodes' names begin with this number instead of 1. This is internal.
+    ///
+    /// # Errors
+    ///
+    /// If a parameter is out of range.
+    #[doc(hidden)]
+    pub fn run_from(&self, first: usize, setting: &Setting, seed: u64) -> Result<Run, String> {
         let faults = FaultPlan::new(setting.nodes, setting.faults(seed));
         let config = RunConfig {
-            nodes: (1..=setting.nodes).map(|number| format!("n{number}")).collect(),
+            nodes: (first..first + setting.nodes).map(|number| format!("n{number}")).collect(),
             workload: Workload::Broadcast,
             time_limit: self.time_limit,
             rate_hz: f64::from(self.values) / LOAD.as_secs_f64(),

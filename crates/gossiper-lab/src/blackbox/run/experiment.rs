@@ -129,6 +129,7 @@ impl Run {
         self.tell_traceback(&mut traceback);
         let mut problems: Vec<String> = traceback.iter().map(ToString::to_string).collect();
         problems.extend(self.misconducts.list().first().map(ToString::to_string));
+        problems.extend(self.missing_n0_text());
         problems.extend(self.failures().into_iter().take(1));
         if self.probes.is_stopped() {
             problems.push(super::remarks::READS_CAUSE_MESSAGES.to_owned());

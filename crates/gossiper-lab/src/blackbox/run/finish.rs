@@ -80,6 +80,10 @@ impl Run {
             None => judgement.with_fate(verdict::Fate::Lost).first().copied(),
         };
         reasons.splice(0..0, causes.into_iter().map(|cause| cause.reason));
+        if let Some(text) = self.missing_n0_text() {
+            // A small screen keeps only the first remark after its headline.
+            reasons.insert(reasons.len().min(1), text.into());
+        }
         reasons.extend(self.lacking_nodes(&gaps, spreads.len()));
         let incomplete = match self.cut {
             None => gaps.values,

@@ -8,7 +8,7 @@ use super::gaps::Gaps;
 use super::{CLIENT_TIMEOUT, Run};
 use crate::lines::misconduct::more_like_it;
 use crate::text;
-use crate::verdict::{Reason, Topic};
+use crate::verdict::{Reason, Topic, What};
 
 /// Nodes that are named in a sentence, beyond which they are only counted.
 const NODES_NAMED: usize = 10;
@@ -112,6 +112,15 @@ impl Run {
                 text::counted(operations as usize, "operation"),
                 CLIENT_TIMEOUT.as_secs()
             )
+        })
+    }
+
+    /// Names the flag for nodes that have sent a message to n0, if the names begin with n1.
+    pub(super) fn missing_n0_text(&self) -> Option<String> {
+        let is_to_n0 = |what: &What| matches!(what, What::ToNobody { dest } if dest == "n0");
+        let last = self.config.nodes.len() - 1;
+        self.misconducts.list().iter().any(|mistake| is_to_n0(mistake.what())).then(|| {
+            format!("The names of these nodes begin with {}. To begin with n0, give --nodes n0..n{last}.", self.config.nodes[0])
         })
     }
 
