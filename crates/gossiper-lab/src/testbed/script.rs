@@ -49,6 +49,14 @@ impl Script {
         line.split_whitespace().map(str::to_owned).collect()
     }
 
+    /// Whether the first line starts this program, as `///usr/bin/env jbang "$0" "$@"` does when a shell reads it.
+    pub fn first_line_names(&self, program: &str) -> bool {
+        let head = self.head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&self.head);
+        let head = String::from_utf8_lossy(head);
+        let mut words = head.lines().next().unwrap_or_default().split_whitespace();
+        words.any(|word| word.rsplit('/').next() == Some(program))
+    }
+
     /// The interpreter that the system would start for this file, and its arguments. `env` is left
     /// out, unless it gets options. Returns `None` if the file doesn't start by itself.
     pub fn interpreter(&self) -> Option<Vec<String>> {

@@ -8,6 +8,8 @@ use gossiper_lab::testbed::{Script, is_installed, os};
 
 use super::{build, own_command};
 
+const JBANG: &str = "jbang";
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Language {
     Python,
@@ -54,6 +56,10 @@ pub(super) fn launcher(file: &Path) -> Result<Option<Vec<String>>, String> {
     // A binary starts as it is. For UTF-16, and for a file that can't be read, the start has the better error.
     let script = Script::read(file).filter(|it| it.is_text() && it.interpreter().is_none());
     let Some(script) = script else { return Ok(None) };
+    // JBang fetches the dependencies that the file lists, which `javac` would lack.
+    if language == Language::Java && script.first_line_names(JBANG) && is_installed(JBANG) {
+        return Ok(Some(vec![JBANG.to_owned()]));
+    }
     let tool = language.tool(file)?;
     let needs_build = match language {
         Language::Go | Language::Java => true,
