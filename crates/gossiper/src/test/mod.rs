@@ -87,6 +87,9 @@ fn run_once(args: &TestArgs, program: &Program, seed: u64) -> Result<u8, Failure
     if code == 0 && program.may_hide_races(args) {
         say(outcome::RACES);
     }
+    if files.blames_machine(&results) {
+        program.recommend_virtual_time(args);
+    }
     Ok(code)
 }
 
@@ -113,6 +116,18 @@ impl Program {
     /// Whether virtual time chooses one order of the program's threads. Nodes in memory have no threads.
     fn may_hide_races(&self, args: &TestArgs) -> bool {
         args.clock.is_virtual() && self.in_memory.is_none()
+    }
+
+    /// After a run for which the machine was too slow, names the flag that avoids this, if the program can run with it.
+    fn recommend_virtual_time(&self, args: &TestArgs) {
+        let program = testbed::Program::new(self.command.clone()).with_supervisor(true);
+        let is_own = args.bin.is_none() && args.program.is_empty();
+        // A refused program may leave processes behind.
+        let _strays = testbed::Strays::adopt();
+        let would_work = if is_own { !args.log_stderr } else { program.rehearsed().is_ok() };
+        if would_work {
+            say(outcome::VIRTUAL);
+        }
     }
 
     /// The program under the chosen clock.

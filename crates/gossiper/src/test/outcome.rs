@@ -13,6 +13,8 @@ pub(super) const TOO_SLOW: &str = "this machine was too slow";
 /// Follows a pass in virtual time, which can hide a deadlock.
 pub(super) const RACES: &str =
     "This ran in virtual time. Real time also tries races between threads: leave out --virtual.";
+/// Follows a run for which the machine was too slow.
+pub(super) const VIRTUAL: &str = "This program also runs in virtual time, where the machine's speed doesn't matter: add --virtual.";
 /// Short names for the limits of 3d and 3e, in their order.
 const LIMITS: [&str; 3] = ["messages/op", "median", "maximum"];
 const NO_PARTITIONS: &str =

@@ -263,7 +263,8 @@ fn any_program_can_be_a_node() {
 #[test]
 fn a_stall_during_the_setup_leaves_the_run_undecided() {
     // The node stops gossiper, its parent, for longer than `init` may take.
-    let stall = "kill -STOP $PPID; sleep 11; kill -CONT $PPID\nvalues=\n";
+    // It does so only once, because gossiper starts it again to try virtual time.
+    let stall = "mkdir once && { kill -STOP $PPID; sleep 11; kill -CONT $PPID; }\nvalues=\n";
     let scratch = Scratch::new();
     scratch.file("node.sh", &SCRIPT.replacen("values=\n", stall, 1));
     let run = Running::start_in(scratch, &["sh node.sh", "--challenge", "3a", "--out", "out"])
@@ -271,6 +272,46 @@ fn a_stall_during_the_setup_leaves_the_run_undecided() {
     run.expect(2, serde_json::Value::Null);
     let first = "\n\nChallenge 3a: undecided, because this machine was too slow\n";
     assert!(run.stdout.contains(first), "{run}");
+    // Virtual time refuses a program that starts other processes.
+    assert!(!run.stdout.contains("--virtual"), "{run}");
+}
+
+#[test]
+fn after_a_stall_virtual_time_is_recommended_to_a_program_that_can_run_in_it() {
+    let Some(python) = crate::skip::find_program(&["python3"]) else { return };
+    let stall = "import os, signal, sys, time\n\
+                 if not os.path.exists('once'):\n    os.mkdir('once')\n    \
+                 os.kill(os.getppid(), signal.SIGSTOP)\n    time.sleep(11)\n    \
+                 os.kill(os.getppid(), signal.SIGCONT)\n\
+                 for line in sys.stdin: pass\n";
+    let scratch = Scratch::new();
+    scratch.file("node.py", stall);
+    let node = format!("{} node.py", python.display());
+    let run = Running::start_in(scratch, &[&node, "--nodes", "1", "--out", "out"]).finish_once();
+    run.expect(2, serde_json::Value::Null);
+    assert!(run.stdout.ends_with("add --virtual.\n"), "{run}");
+}
+
+#[test]
+fn a_file_whose_first_line_names_jbang_runs_with_it() {
+    let scratch = Scratch::new();
+    scratch.file(
+        "Node.java",
+        "///usr/bin/env jbang \"$0\" \"$@\" ; exit $?\n//DEPS org.example:json:1.0\n",
+    );
+    // The real JBang would download that dependency.
+    let jbang = scratch.file("jbang", "#!/bin/sh\necho \"jbang got $*\" >&2; exit 3\n");
+    fs::set_permissions(jbang, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    let printed = |path: &std::path::Path| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_gossiper"));
+        command.args(["test", "Node.java", "--nodes", "1", "--", "fast"]).env("PATH", path);
+        let output = command.current_dir(scratch.path()).output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    let with = printed(scratch.path());
+    assert!(with.contains("jbang got ./Node.java fast"), "{with}");
+    let without = printed(&scratch.path().join("nothing"));
+    assert!(without.contains("needs `javac`"), "{without}");
 }
 
 #[test]

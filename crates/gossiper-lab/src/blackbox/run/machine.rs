@@ -73,7 +73,7 @@ impl Run {
         let span = self.phases.main.unwrap_or_default()..self.now;
         format!(
             "This machine was too slow: it held up the nodes for {:.2} s in all, which can \
-             explain {effect}. Repeat the run on an idle machine, or with --virtual.",
+             explain {effect}. Repeat the run on an idle machine.",
             self.machine.stalls.of_any(&span).as_secs_f64(),
         )
     }
