@@ -1,12 +1,9 @@
 //! The story of nodes that leave their clients waiting, because they are busy with each other's messages.
 
 use super::rows::Teller;
-use super::statistics::{is_rule, most_frequent};
+use super::statistics::most_frequent;
 use super::story::{Need, Story};
 use super::traffic::{Sent, Traffic, node};
-
-const RETRY_ON_A_TIMER: &str =
-    "Resend values only on a timer. Otherwise, each retry that arrives causes further retries.";
 
 impl Traffic<'_> {
     /// Shows the value that a `silent` node was sent most often, and a client's request that had to wait behind such copies.
@@ -40,27 +37,6 @@ impl Traffic<'_> {
             from_peers().count(),
             self.name(silent)
         ));
-        teller.retry_triggers();
         teller.story
-    }
-}
-
-impl Teller<'_> {
-    /// Says so if requests cause the retries. Only the retries that a fault has lost can show that: once a node has a
-    /// backlog, everything that it sends follows some arrival.
-    fn retry_triggers(&mut self) {
-        let traffic = self.traffic;
-        let lost = traffic.between_nodes().filter(|it| it.repeated > 0 && it.dropped.is_some());
-        let triggers: Vec<_> = lost.map(|retry| traffic.trigger(retry)).collect();
-        // Timers of neighbors tick together, so only requests of clients prove a dependence.
-        let has_clients = triggers.iter().flatten().any(|request| request.link().is_none());
-        if has_clients && is_rule(triggers.iter().map(Option::is_some)) {
-            self.fact(format!(
-                "{} of the {} retries that faults lost directly followed the arrival of a request.",
-                triggers.iter().flatten().count(),
-                triggers.len()
-            ));
-            self.story.advice.push(RETRY_ON_A_TIMER);
-        }
     }
 }
