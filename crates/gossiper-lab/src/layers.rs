@@ -21,7 +21,18 @@ const FLOORS: [&[&str]; 8] = [
 /// The modules of `check::tasks` in each layer, from the bottom up. A file may import from its own layer.
 const LAYERS: [&[&str]; 5] = [
     // The record of a run.
-    &["message", "scenario", "observed", "trace", "violation", "progress", "dialect", "flood"],
+    &[
+        "message",
+        "scenario",
+        "observed",
+        "trace",
+        "violation",
+        "progress",
+        "dialect",
+        "flood",
+        "pairing",
+        "tickets",
+    ],
     // The nodes and their network.
     &["subject", "capacity", "run", "network"],
     &["rules"],

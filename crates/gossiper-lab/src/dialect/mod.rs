@@ -8,6 +8,7 @@
 //! | --- | --- |
 //! | Is the message a reply? | `replies.rs` |
 //! | Which values does it carry, and which numbers are counters? | `places.rs` |
+//! | Has it left out the value 0? | `zero.rs` |
 //! | Is a request a push, or gossip? | `roles.rs` |
 //! | What does a name such as `ack` or `seq` mean? | `names.rs` |
 //!
@@ -27,6 +28,7 @@ mod scan;
 #[cfg(test)]
 mod tests;
 mod values;
+mod zero;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,9 +46,10 @@ use self::replies::{Habit, Sent};
 pub(crate) use self::replies::{Ids, REACTION};
 use self::roles::Roles;
 pub(crate) use self::roles::Shape;
-pub(crate) use self::scan::{Key, has_issued_part, mentions};
+pub(crate) use self::scan::{Key, has_issued_part};
 use self::scan::{Zone, scan};
 pub(crate) use self::values::{Value, ValueId, Values};
+use self::zero::Room;
 use crate::task::Task;
 
 /// A program that invents ever new formats can't make a dialect remember more than this many.
@@ -59,6 +62,8 @@ pub(crate) struct Reading {
     pub(crate) ids: Ids,
     /// The values in the message, each once, in the order of the body. An acknowledgement may repeat values.
     pub(crate) values: Arc<[ValueId]>,
+    /// Whether 0 is among those values, although the body has no field for it.
+    pub(crate) omits_zero: bool,
     /// Whether the receiver lacked one of those values when the message was sent.
     pub(crate) has_news: bool,
     /// Whether all values are in one list, or are the keys of one map. A message with values in two
@@ -101,6 +106,7 @@ struct Format {
     hints: Hints,
     places: Places,
     habit: Habit,
+    room: Room,
 }
 
 /// The learner of one run.
@@ -116,6 +122,8 @@ pub(crate) struct Dialect {
     roles: Roles,
     /// The values of each node's last message. A node often sends the same long list to several peers.
     last_lists: Vec<Arc<[ValueId]>>,
+    /// When each node first left out the value 0 in a request.
+    omissions: BTreeMap<usize, Duration>,
 }
 
 impl Dialect {
@@ -128,6 +136,7 @@ impl Dialect {
             carried: Carried::default(),
             roles: Roles::new(None, Vec::new()),
             last_lists: vec![Arc::default(); nodes],
+            omissions: BTreeMap::new(),
         }
     }
 
@@ -139,13 +148,15 @@ impl Dialect {
     /// Reads a body that a node sends just now, and learns from it.
     pub(crate) fn read(&mut self, at: Duration, link: Link, body: &str) -> Reading {
         let (scan, evidence) = (scan(body, &self.values), &self.evidence);
+        let forward = self.roles.forward_with(scan.format);
         let new = || Format {
             hints: Hints::of(scan.kind, &scan.tags),
             places: Places::default(),
             habit: Habit::default(),
+            room: forward.map_or(Room::Unknown, Room::Like),
         };
         let has_room = self.formats.len() < FORMATS_MAX || self.formats.contains_key(&scan.format);
-        let Format { hints, places, habit } =
+        let Format { hints, places, habit, room } =
             if has_room { self.formats.entry(scan.format).or_insert_with(new) } else { &mut new() };
 
         let (hints, ids) = (*hints, Ids::of(&scan, link, evidence));
@@ -156,16 +167,39 @@ impl Dialect {
             false => places
                 .read(&Body { hits: &scan.hits, link, seems_reply, evidence }, &mut self.carried),
         };
-        let values = self.carried.distinct(hits.iter().filter_map(|hit| hit.value));
+        let mut values = self.carried.distinct(hits.iter().filter_map(|hit| hit.value));
         let is_listed = hits.iter().any(|hit| hit.spot.is_listed);
         // An unused field with a 0 is no second place.
         let mut paths = hits.iter().filter(|hit| !hit.is_zero()).map(|hit| hit.spot.path);
         let is_one_list =
             is_listed && paths.next().is_some_and(|first| paths.all(|path| path == first));
+        let (kind, format, fields) = (scan.nested_kind, scan.format, scan.fields);
+        let mut shape = Shape { kind, format, fields, is_listed };
+
+        // Only the rules of a task make sure that the receiver has read a missing field as 0.
+        let task = self.roles.task().filter(|_| !hints.is_frame && !hints.is_round);
+        let zero = task.and_then(|_| self.values.id_of_number(0)).filter(|zero| {
+            let is_meant = !seems_reply || evidence.holds(link.1, *zero);
+            evidence.holds(link.0, *zero) && is_meant && !values.contains(zero)
+        });
+        let (records, may_omit) = (scan.records, zero.is_some());
+        let sent =
+            zero::Sent { at, link, hints, seems_reply, values: values.len(), records, may_omit };
+        let full = room.with_zero(&sent, shape);
+        let may_be_direct = may_omit
+            && matches!(room, Room::Unknown)
+            && (task == Some(Task::Failure) || hints.says_direct);
+        let omission = self.omissions.get(&link.0).filter(|_| may_be_direct);
+        let omits_zero =
+            full.is_some() || omission.is_some_and(|&since| sent.is_direct_zero(since, evidence));
+        if omits_zero {
+            values.extend(zero);
+            shape = full.unwrap_or(shape);
+        }
+
         let has_news = values.iter().any(|&value| !evidence.holds(link.1, value));
         let may_be_forward = has_news
-            && (self.roles.forwards_with(scan.format)
-                || habit.is_unknown() && evidence.has_learned_since_heard(link));
+            && (forward.is_some() || habit.is_unknown() && evidence.has_learned_since_heard(link));
         let sent =
             Sent { at, link, hints, values: &values, has_news, may_be_forward, hits: &scan.hits };
         let is_reply = match hints.is_frame {
@@ -175,6 +209,8 @@ impl Dialect {
 
         if is_reply {
             self.evidence.on_reply(at, link);
+        } else if omits_zero {
+            self.omissions.entry(link.0).or_insert(at);
         }
         let last = &mut self.last_lists[link.0];
         if **last != *values {
@@ -184,14 +220,10 @@ impl Dialect {
             is_reply,
             ids,
             values: Arc::clone(last),
+            omits_zero,
             has_news,
             is_one_list,
-            shape: Shape {
-                kind: scan.nested_kind,
-                format: scan.format,
-                fields: scan.fields,
-                is_listed,
-            },
+            shape,
             hints,
             has_list: scan.has_list,
             is_numbered_frame: scan.has_number,

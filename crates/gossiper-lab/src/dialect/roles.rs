@@ -40,8 +40,13 @@ impl Roles {
         Self { task, forwards, gossip: BTreeSet::new() }
     }
 
-    pub(super) fn forwards_with(&self, format: Key) -> bool {
-        self.forwards.iter().any(|forward| forward.format == format)
+    pub(super) fn task(&self) -> Option<Task> {
+        self.task
+    }
+
+    /// The shape of a forward that has this format.
+    pub(super) fn forward_with(&self, format: Key) -> Option<Shape> {
+        self.forwards.iter().copied().find(|forward| forward.format == format)
     }
 
     /// A node passes on a new value for the first time. That is a forward, unless it is a list that calls itself gossip.

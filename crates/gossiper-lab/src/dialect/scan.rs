@@ -122,6 +122,8 @@ pub(super) struct Scan<'a> {
     /// The set of all fields outside of lists, apart from the two ids.
     pub(super) fields: Key,
     pub(super) has_list: bool,
+    /// The number of objects that are items of a list.
+    pub(super) records: usize,
     /// Whether the top level has a frame's fields `number` and `acked`.
     pub(super) has_number: bool,
     pub(super) has_acked: bool,
@@ -208,6 +210,7 @@ pub(super) fn scan<'a>(body: &'a str, values: &Values) -> Scan<'a> {
 impl<'a> Scanner<'a, '_> {
     fn open(&mut self, level: Level<'a>) {
         self.found.has_list |= level.is_list;
+        self.found.records += usize::from(!level.is_list && level.spot.is_item);
         if !level.is_list && may_be_tag(&level.spot) {
             self.found.format.add(level.spot.path);
             self.found.nested_kind.add(level.spot.path);
@@ -366,11 +369,6 @@ fn integer(text: &[u8]) -> Option<i64> {
         number.checked_mul(10)?.checked_add(sign * i64::from(digit))
     };
     digits.iter().try_fold(0, next).filter(|_| !digits.is_empty())
-}
-
-/// Whether any field besides `msg_id` and `in_reply_to` has the number.
-pub(crate) fn mentions(body: &str, number: i64) -> bool {
-    scan(body, &Values::default()).hits.iter().any(|hit| hit.number == Some(number))
 }
 
 /// Whether an issued value stands anywhere in a JSON text.

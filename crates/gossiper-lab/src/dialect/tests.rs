@@ -109,9 +109,53 @@ fn a_value_of_any_type_is_found_in_any_spelling_and_hides_its_parts() {
     assert_eq!(*dialect.read(Duration::ZERO, (0, 1), body).values, ids[..3]);
 }
 
+/// The values that the checker finds in a body, after it has seen the first body with a value V in its place.
+fn left_out(task: Task, [full, terse]: [&str; 2], has_zero: bool) -> Vec<i64> {
+    let mut cluster = Cluster { dialect: Dialect::for_task(4, task, Vec::new()), ..Cluster::new() };
+    let spell = |body: &str| body.replace('V', &DISTINCT.to_string());
+    cluster.give(DISTINCT);
+    cluster.send((0, 1), &spell(full));
+    cluster.give(if has_zero { 0 } else { DISTINCT + 1 });
+    cluster.values((0, 2), &spell(terse))
+}
+
 #[test]
-fn ids_and_names_of_nodes_are_not_mentioned() {
-    assert!(mentions(r#"{"message":1,"for":7}"#, 7) && !mentions(r#"{"msg_id":7,"by":"n7"}"#, 7));
+fn a_missing_field_is_the_value_zero_if_its_sender_has_that_value() {
+    let single = [r#"{"type":"a","v":V,"hops":1}"#, r#"{"type":"a"}"#];
+    let nested = [r#"{"type":"a","data":{"v":V}}"#, r#"{"type":"a","data":{}}"#];
+    let records = [r#"{"type":"a","all":[{"v":V}]}"#, r#"{"type":"a","all":[{"v":V},{}]}"#];
+    for task in [Task::Fanout, Task::Failure, Task::Hybrid] {
+        for bodies in [single, nested, records] {
+            assert!(left_out(task, bodies, true).contains(&0), "{bodies:?}");
+            assert!(!left_out(task, bodies, false).contains(&0), "{bodies:?}");
+        }
+    }
+}
+
+#[test]
+fn an_empty_list_a_heartbeat_and_a_spoiled_value_are_not_the_value_zero() {
+    for bodies in [
+        [r#"{"type":"a","all":[V]}"#, r#"{"type":"a"}"#],
+        [r#"{"type":"a","all":[{"v":V}]}"#, r#"{"type":"a","all":[]}"#],
+        [r#"{"type":"a","v":V}"#, r#"{"type":"beat"}"#],
+        [r#"{"type":"a","v":V}"#, r#"{"type":"a","v":-1}"#],
+    ] {
+        assert_eq!(left_out(Task::Failure, bodies, true), [0; 0], "{bodies:?}");
+    }
+}
+
+#[test]
+fn the_first_direct_message_may_leave_out_zero_if_the_forward_has() {
+    for (forward, expected) in [(r#"{"type":"a"}"#, &[0][..]), (r#"{"type":"a","v":0}"#, &[])] {
+        let dialect = Dialect::for_task(4, Task::Failure, Vec::new());
+        let mut cluster = Cluster { dialect, ..Cluster::new() };
+        cluster.give(DISTINCT);
+        cluster.send((0, 1), &format!(r#"{{"type":"a","v":{DISTINCT}}}"#));
+        cluster.give(0);
+        assert_eq!(cluster.values((0, 1), forward), [0]);
+        cluster.wait(500);
+        assert_eq!(cluster.values((0, 2), r#"{"type":"rescue"}"#), expected);
+    }
 }
 
 fn any_json() -> impl Strategy<Value = Json> {

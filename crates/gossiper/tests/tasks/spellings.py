@@ -3,6 +3,7 @@
 The algorithm decides which peer gets which values when. The spelling, a seed, only decides how
 those messages are written. Spelling 0 is the plainest. An algorithm's name is its task, `retry`,
 `pull`, `beat`, or `restore`, and may be followed by a mistake, as in `fanout-returns`.
+From spelling 1000 on, a message leaves out each field with 0, and a forward may have a ticket.
 A timeout and a round take five ticks, and a tick takes 0.1 seconds by default.
 """
 
@@ -24,6 +25,13 @@ TYPES = {
     "fill": ["sync_ok", "fill", "missing", "here"],
     "beat": ["sync_beat", "heartbeat", "ping", "alive"],
 }
+
+
+def without_zeros(item):
+    """Leaves out the fields with 0, as `omitempty` does in Go."""
+    if isinstance(item, dict):
+        return {name: without_zeros(field) for name, field in item.items() if field != 0}
+    return [without_zeros(part) for part in item] if isinstance(item, list) else item
 
 
 class Spelling:
@@ -54,6 +62,8 @@ class Spelling:
             # A Go struct has all fields in all messages.
             self.unused |= {self.one_name: 0, self.many_name: pick(None, [])}
         self.blank_ids = pick({}, {}, {"in_reply_to": 0}, {"in_reply_to": 0, "msg_id": 0})
+        self.is_terse = seed >= 1000
+        self.has_ticket = self.is_terse and self.naming not in ("in_reply_to", "echo")
         self.sent = {}
 
     def write_values(self, kind, values):
@@ -69,8 +79,9 @@ class Spelling:
 
     def read_values(self, kind, fields):
         if kind in ("push", "direct", "ack") and self.single != "many":
-            return [int(fields[self.one_name])]
-        read = {"objects": lambda it: it["v"], "tuples": lambda it: it[0]}.get(self.many, int)
+            return [int(fields.get(self.one_name, 0))]
+        readers = {"objects": lambda it: it.get("v", 0), "tuples": lambda it: it[0]}
+        read = readers.get(self.many, int)
         return [read(it) for it in fields[self.many_name]]
 
     def write(self, dest, kind, values, number, hops):
@@ -82,6 +93,8 @@ class Spelling:
             ids["in_reply_to"] = number
         elif kind == "ack" and self.naming != "echo":
             fields[self.naming] = number
+        elif kind == "push" and self.has_ticket:
+            fields[self.naming], ids["msg_id"] = number, sum(self.sent.values()) + 1
         elif kind in ("push", "state") and self.naming != "echo":
             ids["msg_id"] = number
         if kind in ("push", "direct"):
@@ -97,7 +110,8 @@ class Spelling:
             "tagged": {"type": "peer", "payload": {"kind": name, **fields}},
             "variant": {"type": "peer", "payload": {name: fields}},
         }
-        return bodies[self.nesting] | ids
+        body = bodies[self.nesting] | ids
+        return without_zeros(body) if self.is_terse else body
 
     def read(self, body):
         """Returns the kind, the values, the number, and the hops."""
@@ -109,7 +123,8 @@ class Spelling:
         kind = self.kinds[name]
         if kind == "beat" or (kind == "ack" and self.naming != "echo"):
             return kind, [], fields.get(self.naming, body.get("in_reply_to")), 0
-        return kind, self.read_values(kind, fields), body.get("msg_id"), fields.get(self.hops_name)
+        number = fields.get(self.naming) if self.has_ticket else body.get("msg_id")
+        return kind, self.read_values(kind, fields), number, fields.get(self.hops_name, 0)
 
 
 class Node:

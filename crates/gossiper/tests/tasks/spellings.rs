@@ -65,8 +65,8 @@ fn without_bytes(json: &mut Value) {
     }
 }
 
-#[test]
-fn check_gives_each_rule_the_same_outcome() {
+/// Asserts that `check` gives each rule the same outcome in the spellings from a seed on.
+fn expect_same_outcomes(first_seed: u64, algorithms: &[&str]) {
     let judge = |folder: &Folder, algorithm: &str, program: &str| {
         let task = algorithm.split('-').next().unwrap().replace("beat", "hybrid");
         let task = task.as_str();
@@ -76,11 +76,21 @@ fn check_gives_each_rule_the_same_outcome() {
         // A line ends with its time.
         Vec::from_iter(outcomes.map(|line| line.split(" (").next().unwrap().to_owned()))
     };
-    let algorithms = ["fanout", "fanout-returns", "failure", "failure-deaf", "hybrid", "beat"];
-    each_spelling(1, &algorithms, judge, |program, plainest, generated| {
+    each_spelling(first_seed, algorithms, judge, |program, plainest, generated| {
         assert!(plainest.len() >= 6, "{plainest:?}");
         assert_eq!(plainest, generated, "{program}");
     });
+}
+
+#[test]
+fn check_gives_each_rule_the_same_outcome() {
+    let algorithms = ["fanout", "fanout-returns", "failure", "failure-deaf", "hybrid", "beat"];
+    expect_same_outcomes(1, &algorithms);
+}
+
+#[test]
+fn check_accepts_tickets_and_zeros_that_are_left_out() {
+    expect_same_outcomes(1012, &["fanout", "failure", "hybrid"]);
 }
 
 #[test]

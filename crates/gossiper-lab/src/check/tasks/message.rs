@@ -88,6 +88,15 @@ pub(super) struct Moment {
     pub(super) at: Duration,
 }
 
+/// How an acknowledgement has found its push.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Paired {
+    /// It has the push's `msg_id`, its value, or its ticket.
+    ByName,
+    /// It names no push, and this one has waited longest.
+    ByOrder,
+}
+
 /// A message between two nodes, or between a node and a client.
 #[derive(Clone, Debug)]
 pub(super) struct Message {
@@ -111,6 +120,8 @@ pub(super) struct Message {
     /// A further reply to a push, of another type. For example, a node may send both `broadcast_ok`
     /// and `broadcast_ack`, and the checker can't know which of them the sender awaits.
     pub(super) other_answer: Option<Id>,
+    /// Set if it is the acknowledgement of some push.
+    pub(super) paired: Option<Paired>,
     /// The values that the receiver wasn't known to have when the message arrived.
     pub(super) news: Vec<Value>,
     /// Of the values that the sender has listed, oldest first, the gossip has this many without a gap.
@@ -137,6 +148,7 @@ impl Message {
             lost: None,
             answer: None,
             other_answer: None,
+            paired: None,
             news: Vec::new(),
             covers: 0,
             is_timed: false,

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use super::message::{End, Id, Message, Moment, Node, Role, Value, place};
 use super::observed::Code;
+use super::pairing::Pairing;
 use super::scenario::{Cluster, Faults};
-use crate::dialect::{self, Dialect, Shape, mentions};
+use crate::dialect::{self, Dialect, Shape};
 use crate::task::Task;
 use crate::testbed::Content;
 use crate::testbed::{Change, Transition};
@@ -53,8 +54,7 @@ pub(super) struct Trace {
     pub(super) wordings: BTreeMap<Node, Vec<Range<u64>>>,
     /// The lines of the program behind the messages. Only reports use them, and no rule.
     pub(super) code: Code,
-    /// The pushes that have arrived, but have no acknowledgement yet, by link.
-    unanswered: BTreeMap<(Node, Node), Vec<Id>>,
+    pairing: Pairing,
     pushes_in_flight: usize,
 }
 
@@ -141,7 +141,7 @@ impl Trace {
             faults: vec![Default::default()],
             wordings: BTreeMap::new(),
             code: Code::default(),
-            unanswered: BTreeMap::new(),
+            pairing: Pairing::default(),
             pushes_in_flight: 0,
         }
     }
@@ -311,11 +311,7 @@ impl Trace {
         match message.role {
             Role::Client => log.requests.push(id),
             Role::Gossip | Role::Unclear => log.heard.push(id),
-            Role::Push => self
-                .unanswered
-                .entry(message.link().expect("a push links nodes"))
-                .or_default()
-                .push(id),
+            Role::Push => self.pairing.on_delivered(message),
             Role::Reply | Role::Other => {}
         }
         let is_offer = message.role == Role::Push || message.is_broadcast();
@@ -342,8 +338,7 @@ impl Trace {
         }
     }
 
-    /// Finds the messages that a node's message answers: by `in_reply_to`, by value, by a number in
-    /// any other field, or else by order.
+    /// Finds the messages that a node's message answers.
     fn match_acknowledgement(&mut self, id: Id) {
         let ack = &self.messages[id];
         let Some((from, to)) = ack.link().filter(|_| !ack.is_injected) else { return };
@@ -357,38 +352,15 @@ impl Trace {
             }
             return;
         }
-        let Some(open) = self.unanswered.get_mut(&(to, from)) else { return };
-        let all = |is_meant: &dyn Fn(Id) -> bool| {
-            let meant: Vec<Id> = open.iter().copied().filter(|&it| is_meant(it)).collect();
-            (!meant.is_empty()).then_some(meant)
+        if ack.role != Role::Reply {
+            return;
+        }
+        let may_repeat = self.task == Task::Failure;
+        let Some((pushes, paired)) = self.pairing.settle(&self.messages, ack, may_repeat) else {
+            return;
         };
-        let is_named = |it: Id| number(it).as_i64().is_some_and(|it| mentions(&ack.body, it));
-        let meant = match ack.role {
-            Role::Reply if !reply_to.is_null() => all(&|it| number(it) == reply_to).or_else(|| {
-                all(&|it| number(it).is_null() && self.messages[it].values == ack.values)
-            }),
-            Role::Reply if !ack.values.is_empty() => {
-                all(&|it| self.messages[it].values.iter().any(|&value| ack.has(value)))
-            }
-            Role::Reply => all(&is_named).or_else(|| open.first().map(|&it| vec![it])),
-            _ => None,
-        };
-        // If a forward has arrived twice, its first acknowledgement has answered both copies. The second
-        // acknowledgement still counts, because the first may be lost or late.
-        let is_original = |it: &&Message| match number(it.id) {
-            number if !number.is_null() && !reply_to.is_null() => number == reply_to,
-            _ => it.values.iter().any(|&value| ack.has(value)),
-        };
-        let again = || {
-            let pushes = self.messages.iter().rev().filter(|it| it.role == Role::Push);
-            let mut answered =
-                pushes.filter(|it| it.answer.is_some() && it.link() == Some((to, from)));
-            answered.find(is_original).map(|it| vec![it.id])
-        };
-        let may_repeat = self.task == Task::Failure && ack.role == Role::Reply;
-        let meant = meant.or_else(|| may_repeat.then(again)?).unwrap_or_default();
-        open.retain(|it| !meant.contains(it));
-        for push in meant {
+        self.messages[id].paired = Some(paired);
+        for push in pushes {
             let first = *self.messages[push].answer.get_or_insert(id);
             if self[first].kind() != self[id].kind() {
                 self.messages[push].other_answer.get_or_insert(id);
