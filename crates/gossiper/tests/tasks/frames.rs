@@ -86,7 +86,7 @@ fn a_deadlock_shows_the_waiting_line_and_its_caller() {
             assert!(text.contains(&format!("// {mistake}  <- waits for {object}")), "{text}");
             assert!(text.contains("// the caller") || mistake == "blocks-in-place", "{text}");
             assert!(
-                !text.contains("--time-limit changes") && !text.contains("raise --time-limit"),
+                !text.contains("With --time-limit") && !text.contains("raise --time-limit"),
                 "{text}"
             );
             assert_eq!(marked(&text).contains(&"the other order"), mistake.ends_with("orders"));
@@ -220,7 +220,7 @@ fn a_deadlock_in_the_search_has_its_line_only_with_debug_information() {
         let (folder, file) = rounds_with(name, statement, has_lines);
         let text = check_rounds(&folder, &file);
         assert_eq!(marked(&text) == ["again"], has_lines, "{text}");
-        assert_eq!(text.contains("of virtual time; --time-limit"), !has_lines, "{text}");
+        assert!(!text.contains("--time-limit"), "{text}");
         assert!(text.contains(" hangs: ") || text.contains("doesn't answer"), "{text}");
     }
 }

@@ -10,6 +10,7 @@ mod exports;
 mod files;
 mod frames;
 mod grade;
+mod journeys;
 mod leads;
 mod lines;
 #[cfg(unix)]

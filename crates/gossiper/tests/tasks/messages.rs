@@ -115,7 +115,11 @@ fn advice_names_only_the_functions_of_the_nodes_language() {
         &["prints: { src", "`JSON.stringify`"],
     );
     let flags = [fast_clock(), "--time-limit=4s"];
-    expect(&[("setInterval(round, 1000).unref();", "")], &flags, &["makes no round"]);
+    expect(
+        &[("setInterval(round, 1000).unref();", "")],
+        &flags,
+        &["its timer sends no `gossip_sync`"],
+    );
 }
 
 #[test]

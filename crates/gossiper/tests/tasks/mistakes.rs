@@ -61,7 +61,7 @@ fn rounds() {
         "rounds",
         &[
             (&[(merge, &lacking)], "so they never end"),
-            (&[NO_TIMER], "makes no round for"),
+            (&[NO_TIMER], "its timer sends no `gossip_sync`"),
             (
                 &[(
                     r#"merge([body["message"]])"#,
@@ -228,7 +228,6 @@ fn a_failure_hides_no_other_rule() {
         "FAIL  fanout: A value never goes back",
         "pass  fanout: A known value",
         "for each value: not reached; it builds on \"A new value goes",
-        "--time-limit changes that time",
     ] {
         assert!(text.contains(says), "{says}: {text}");
     }

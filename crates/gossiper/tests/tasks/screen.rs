@@ -45,7 +45,7 @@ fn the_last_screen_has_the_rule_the_mistake_and_the_headline() {
     let Some(python) = python() else { return };
     let mistakes = [
         ("fanout", " if peer != source]", "]  # mistake", "where it came from"),
-        ("rounds", "time.sleep(INTERVAL)", "time.sleep(500)  # mistake", "makes no round"),
+        ("rounds", "time.sleep(INTERVAL)", "time.sleep(500)  # mistake", "its timer sends no"),
         ("failure", r#"pop(body["in_reply_to"], None)"#, "clear()  # mistake", "its `"),
         ("hybrid", r#""gossip", hops=1)"#, "'tree', hops=1)  # mistake", "by gossip"),
     ];

@@ -1,5 +1,7 @@
 //! Plays a failure in virtual time again: to make sure that it comes back, and to observe its code.
 
+use std::time::Duration;
+
 use super::capacity::Gauge;
 use super::message::{End, Moment};
 use super::player;
@@ -7,6 +9,9 @@ use super::run::{Aim, Run};
 use super::subject::Subject;
 use crate::testbed::Escape;
 use crate::testbed::observations::SpanId;
+
+/// A node that seems merely slow gets this many times the time limit.
+const LIMIT_FACTOR: u32 = 3;
 
 /// Plays a run again, up to its breach of a rule. If the nodes act differently, something outside of
 /// virtual time decides what they do, and the search is halted.
@@ -38,6 +43,21 @@ pub(super) fn with_code(
         confirm(subject, run, rule);
     }
     Some(again)
+}
+
+/// A longer time limit under which the scenario of a breach breaks no rule. Most missing messages never come, so only such
+/// a trial shows that the limit plays a part. In real time, the trial would take too long.
+pub(super) fn sufficient_limit(subject: &Subject<'_>, run: &Run, rule: usize) -> Option<Duration> {
+    let breach = &run.breaches[&rule];
+    if !subject.is_virtual() || !breach.violation.is_timeout {
+        return None;
+    }
+    let (time_limit, forwards) = (subject.time_limit * LIMIT_FACTOR, subject.forwards.clone());
+    let patient =
+        Subject { time_limit, forwards, broken: 0.into(), error: None.into(), ..*subject };
+    let scenario = run.scenario.prefix(breach.steps_played);
+    let again = player::play(&patient, &scenario, Aim::FirstFailure, &Gauge::default(), &|_| {});
+    (again.is_complete && again.cases[rule] > 0).then_some(time_limit)
 }
 
 /// A second run that has the same messages up to the breach of a rule.

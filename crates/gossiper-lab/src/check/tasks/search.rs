@@ -39,6 +39,8 @@ pub(super) struct Evidence {
     pub(super) played: usize,
     /// The runs that didn't reach the end of their scenario.
     pub(super) cut_short: usize,
+    /// Of those, the runs that a node's misconduct has ended.
+    pub(super) aborted: usize,
     /// Why the remaining scenarios weren't played.
     pub(super) stopped: Option<&'static str>,
     pub(super) traceback: Option<(Node, Traceback)>,
@@ -91,6 +93,7 @@ impl Evidence {
     ) {
         self.played += 1;
         self.cut_short += usize::from(!run.is_complete);
+        self.aborted += usize::from(run.breaches.contains_key(&CONDUCT));
         self.undecided.extend(run.undecided);
         if self.traceback.as_ref().is_none_or(|it| !is_own_crash(&it.1)) {
             let is_worse = |it: &(Node, Traceback)| self.traceback.is_none() || is_own_crash(&it.1);

@@ -69,14 +69,11 @@ impl Verdicts {
             {
                 replay::confirm(subject, &run, rule);
             }
+            let may_retry = is_first && search.shrinks;
+            let limit = may_retry.then(|| replay::sufficient_limit(subject, &run, rule)).flatten();
             let run = observed.map_or(run, Rc::new);
-            Outcome::Fail(Box::new(failure(
-                subject,
-                rule,
-                &run,
-                *seed,
-                search.folder.filter(|_| is_first && !subject.is_halted()),
-            )))
+            let folder = search.folder.filter(|_| is_first && !subject.is_halted());
+            Outcome::Fail(Box::new(failure(subject, rule, &run, *seed, folder, limit)))
         };
         let rules = (0..rules.len()).map(outcome).collect();
         Self {
@@ -123,6 +120,8 @@ fn doubt(evidence: &Evidence, rule: usize, has_failed: bool) -> Option<&'static 
         Some(
             "one run seemed to break it, but two reruns didn't; a busy machine or a coincidence may be the cause",
         )
+    } else if 2 * evidence.aborted > evidence.played {
+        Some("most scenarios ended at the first rule, before it could be judged")
     } else if evidence.undecided.contains(&rule) {
         Some("a run ended early, while this rule was still waiting for the nodes")
     } else if evidence.tested.contains(&rule) {
@@ -171,7 +170,7 @@ their answers for {limit:?} in all. That is {WAITS_FACTOR} times --time-limit, w
         ""
     };
     format!(
-        "{played} from {seeds} proved no rule broken{cut_short} ({took:.1} s); --seeds tries more{races}"
+        "{played} from {seeds} found no broken rule{cut_short} ({took:.1} s); --seeds tries more{races}"
     )
 }
 
@@ -196,13 +195,14 @@ fn warning(subject: &Subject<'_>, evidence: &Evidence) -> Option<Diagnostic> {
     Some(warning)
 }
 
-/// Describes the rule that a run breaks, and saves the run.
+/// Describes the rule that a run breaks, and saves the run. Under the `sufficient` time limit, the run breaks no rule.
 fn failure(
     subject: &Subject<'_>,
     place: usize,
     run: &Run,
     seed: u64,
     folder: Option<&Path>,
+    sufficient: Option<Duration>,
 ) -> Failure {
     let (rule, mut saved) = (&rules::of(subject.task)[place], None);
     let mut draft = Diagnostic::new(rule.sentence, "");
@@ -210,6 +210,11 @@ fn failure(
     if subject.fails_by(place) {
         let scenario = run.scenario.prefix(run.breaches[&place].steps_played).summary();
         draft.background.push(format!("The scenario, from seed {seed}: {scenario}."));
+    }
+    if let Some(limit) = sufficient {
+        let text =
+            format!("With --time-limit {}s, this scenario breaks no rule.", limit.as_secs_f64());
+        draft.hint(text, Some("--time-limit"));
     }
     if let Some(folder) = folder {
         let path = folder.join(format!("{}-seed-{seed}.play", subject.task.name()));

@@ -1,12 +1,10 @@
 //! The evidence that a rule names: a sentence, some messages, and the work of the nodes behind them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::message::{Id, Message, Moment, Node};
+use super::message::{Id, Message, Moment, Node, Value};
 use super::trace::Trace;
 use crate::testbed::SourceLine;
-use crate::text;
 
 /// Messages that a violation shows at most.
 const MESSAGES_SHOWN: usize = 6;
@@ -73,6 +71,15 @@ pub(super) enum Untraced {
     Read,
 }
 
+/// A node that owes a message. The report follows the value to that node, and shows what the node has sent instead.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Accused {
+    pub(super) node: Node,
+    pub(super) value: Option<Value>,
+    /// The moment from which the node has owed the message.
+    pub(super) since: Moment,
+}
+
 /// How a node has broken a rule. It has only facts from the trace: a rule can't see the program, so any
 /// remedy would be a guess.
 #[derive(Clone, Debug)]
@@ -91,8 +98,9 @@ pub(super) struct Violation {
     pub(super) field: Option<&'static str>,
     /// Sentences that follow the messages.
     pub(super) notes: Vec<String>,
-    /// How long the checker has waited for a missing message.
-    pub(super) waited: Option<Duration>,
+    pub(super) accused: Option<Accused>,
+    /// Whether the checker has given up waiting, at a time that depends on the time limit.
+    pub(super) is_timeout: bool,
     /// Whether a reply is missing, so that `msg_id` and `in_reply_to` play a part.
     pub(super) lacks_reply: bool,
     /// Whether the node hangs or floods. Each further scenario would take minutes to show the same.
@@ -113,7 +121,8 @@ impl Violation {
             ignored: None,
             field: None,
             notes: Vec::new(),
-            waited: None,
+            accused: None,
+            is_timeout: false,
             lacks_reply: false,
             ends_search: false,
         }
@@ -133,38 +142,29 @@ impl Violation {
         self
     }
 
-    /// Says what the receiver of an input has done, in place of the message that it owes for that input.
-    pub(super) fn unhandled(self, trace: &Trace, input: &Message) -> Self {
+    /// Accuses a node that has owed a message since a moment.
+    pub(super) fn accuse(self, node: Node, value: Option<Value>, since: Moment) -> Self {
+        Self { accused: Some(Accused { node, value, since }), ..self }
+    }
+
+    /// Accuses the receiver of an input, which owes a message for that input.
+    pub(super) fn unhandled(self, input: &Message, value: Option<Value>) -> Self {
         let node = input.to.node().expect("only nodes owe messages");
-        self.see([Lead::Handled(input.id)]).instead(trace, node, input.arrived())
+        self.see([Lead::Handled(input.id), Lead::Threads(node)]).accuse(
+            node,
+            value,
+            input.arrived(),
+        )
     }
 
-    /// Says what a node has done since a moment, in place of the message that its timer owes.
-    pub(super) fn overdue(self, trace: &Trace, node: Node, since: Moment) -> Self {
-        self.see([Lead::Timer(node, since.at)]).instead(trace, node, since)
+    /// Accuses a node whose timer has owed a message with a value since a moment.
+    pub(super) fn overdue(self, node: Node, value: Value, since: Moment) -> Self {
+        let leads = [Lead::Timer(node, since.at), Lead::Threads(node)];
+        self.see(leads).accuse(node, Some(value), since).timed_out()
     }
 
-    /// Says what a node has sent to its peers since a moment, in place of the message that is missing.
-    pub(super) fn instead(self, trace: &Trace, node: Node, since: Moment) -> Self {
-        let later = &trace.messages[trace.messages.partition_point(|it| it.sent <= since)..];
-        let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
-        for message in
-            later.iter().filter(|it| it.from == node && !it.is_injected && it.link().is_some())
-        {
-            *kinds.entry(message.kind()).or_default() += 1;
-        }
-        let kinds = kinds.iter().take(MESSAGES_SHOWN);
-        let kinds: Vec<_> =
-            kinds.map(|(kind, count)| format!("{count} `{}`", text::cut(kind, 40))).collect();
-        let sent = if kinds.is_empty() { "nothing".to_owned() } else { kinds.join(", ") };
-        let [from, to] = [since, trace.now].map(|it| it.at.as_millis());
-        self.see([Lead::Threads(node)])
-            .note(format!("From {from} to {to} ms, {node} sent its peers {sent}."))
-    }
-
-    /// Says that the checker has given up waiting after this time.
-    pub(super) fn waited(self, time: Duration) -> Self {
-        Self { waited: Some(time), ..self }
+    pub(super) fn timed_out(self) -> Self {
+        Self { is_timeout: true, ..self }
     }
 
     pub(super) fn unanswered(self) -> Self {

@@ -47,7 +47,9 @@ impl Context {
                 Lead::Setup(_) | Lead::Started(_) | Lead::TimerBefore(_) | Lead::Threads(_) => {}
             }
         }
-        it.optional.retain(|&id| trace[id].sent <= end);
+        // A journey has the messages between nodes.
+        let has_journey = breach.violation.accused.is_some();
+        it.optional.retain(|&id| trace[id].sent <= end && (trace[id].is_injected || !has_journey));
         it
     }
 }

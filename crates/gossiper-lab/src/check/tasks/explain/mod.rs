@@ -1,11 +1,14 @@
 //! Turns a broken rule into a [`Diagnostic`].
 //!
-//! A rule only names its evidence. `leads` finds the code behind that evidence, `story` picks the messages and
-//! the faults, and `aliases` shortens their values. If the program wasn't observed, the rows of the code go to
+//! A rule only names its evidence, and the node that owes a message. `leads` finds the code behind that evidence, and
+//! `journey` the messages that show what has become of a missing value. `story` makes rows of the messages, `faults`
+//! describes the network, and `aliases` shortens the values. If the program wasn't observed, the rows of the code go to
 //! further messages from `context`, and to lines of stderr from `log`.
 
 mod aliases;
 mod context;
+mod faults;
+mod journey;
 mod leads;
 mod log;
 mod story;
@@ -29,6 +32,10 @@ use crate::diagnostic::{Diagnostic, Event, Excerpt, Line, LineState, Severity, T
 use crate::testbed::{Program, SourceLine};
 use crate::text::cut;
 use crate::traceback::Traceback;
+
+/// A journey gets this many rows before the code or the log gets any, and at most the second number.
+const JOURNEY_ROWS_MIN: usize = 4;
+const JOURNEY_ROWS_MAX: usize = 10;
 
 /// The same run with the lines of the program, and with the values of the lines that explain a rule's breach.
 /// Taking all values would be slow, so a first replay finds those lines.
@@ -82,18 +89,12 @@ pub(super) fn breach(
     let sources = Sources::of(subject.program);
     let stacks = breach.stacks.as_ref().filter(|_| crash.is_none());
     let stuck = stacks.and_then(|stacks| Stuck::find(stacks, missing(trace, violation)));
-    if let Some(time) = violation.waited.filter(|_| fails && stuck.is_none()) {
-        let clock = subject.program.clock().name();
-        let text = format!(
-            "gossiper stopped waiting for the node after {time:?} of {clock} time; --time-limit changes that time."
-        );
-        it.hint(text, Some("--time-limit"));
-    }
     if let Some((node, traceback)) = crash {
         crash::describe(&mut it, Some(node.to_string()), traceback, Some(&sources));
     } else if fails {
         let busy_loop = subject.program.busy_loop.iter();
-        it.details = [&violation.notes[..], &leads.threads].concat();
+        let omission = Vec::from_iter(journey::omission(trace, breach));
+        it.details = [&omission[..], &violation.notes, &leads.threads].concat();
         it.details
             .extend(busy_loop.map(|why| format!("In virtual time, gossiper saw that {why}.")));
         if let Some(&Lead::Timer(node, _)) = violation.leads.first()
@@ -115,15 +116,22 @@ pub(super) fn breach(
     it.headline = abridge(&it.headline);
     it.details = it.details.iter().map(|text| abridge(text)).collect();
     // The code decides which fields play a part, and the messages decide how much room the code has.
-    let story = Story { trace, breach, abridge: &abridge };
+    let journey = if fails { journey::rows(trace, breach) } else { Vec::new() };
+    let story =
+        Story { trace, breach, abridge: &abridge, journey: &journey, room: JOURNEY_ROWS_MIN };
     it.events = story.beside_code(&leads.messages, &[]);
     stuck.inspect(|stuck| stuck.describe(&mut it, &sources, true));
     let code = excerpts::of(&leads.foci, it.free_rows(), &abridge);
     if !code.is_empty() {
-        it.events = story.beside_code(&leads.messages, &code);
         it.excerpts = code;
+        for room in (0..=journey.len().min(JOURNEY_ROWS_MAX)).rev() {
+            it.events = Story { room, ..story }.beside_code(&leads.messages, &it.excerpts);
+            if it.fits_screen() {
+                break;
+            }
+        }
     } else if fails {
-        fill_screen(&mut it, &story);
+        fill_screen(&mut it, story);
     }
     it.aliases = aliases.used(&it);
     it
@@ -143,8 +151,9 @@ fn missing(trace: &Trace, violation: &Violation) -> Missing {
 }
 
 /// Tells a failure by messages and stderr alone. While the screen overflows, the least useful rows go.
-fn fill_screen(it: &mut Diagnostic, story: &Story<'_>) {
-    let Story { trace, breach, abridge } = *story;
+fn fill_screen(it: &mut Diagnostic, mut story: Story<'_>) {
+    let Story { trace, breach, abridge, journey, .. } = story;
+    story.room = journey.len().min(JOURNEY_ROWS_MAX);
     let mut context = Context::of(trace, breach);
     let log = stderr(trace, breach).filter(|(_, traceback, _)| traceback.is_none());
     let moments: Vec<_> = story.alone(&context).iter().map(|it| it.0).collect();
@@ -152,10 +161,6 @@ fn fill_screen(it: &mut Diagnostic, story: &Story<'_>) {
         log::nearest(lines, &moments, |at| log::follows_hidden_input(trace, node, at, &moments))
     };
     let mut places = log.map(choose).unwrap_or_default();
-    if !places.is_empty() {
-        it.background
-            .push("Within one millisecond, the order of logs and messages is unknown.".to_owned());
-    }
     loop {
         let mut rows = story.alone(&context);
         if let Some((node, _, lines)) = log {
@@ -169,10 +174,15 @@ fn fill_screen(it: &mut Diagnostic, story: &Story<'_>) {
             }
         }
         it.events = story::in_order(rows);
-        let longer =
-            if places.len() > context.optional.len() { &mut places } else { &mut context.optional };
-        if it.fits_screen() || longer.pop().is_none() {
+        let spare = places.len().max(context.optional.len());
+        if it.fits_screen() || spare + story.room == 0 {
             return;
+        } else if spare == 0 || story.room > JOURNEY_ROWS_MIN + spare {
+            story.room -= 1;
+        } else if places.len() > context.optional.len() {
+            places.pop();
+        } else {
+            context.optional.pop();
         }
     }
 }

@@ -5,22 +5,20 @@ use std::collections::BTreeSet;
 use serde_json::Value as Json;
 
 use super::context::Context;
+use super::faults::{self, is_lost};
 use crate::check::code::focus::place;
-use crate::check::tasks::message::{End, Id, Message, Moment, Node, Role, names};
+use crate::check::tasks::message::{End, Id, Message, Moment, Paired, Role, names};
 use crate::check::tasks::run::Breach;
-use crate::check::tasks::scenario::Faults;
-use crate::check::tasks::trace::Trace;
+use crate::check::tasks::trace::{TICK, Trace};
 use crate::check::tasks::violation::{Lead, Untraced};
 use crate::diagnostic::body::{self, NAME_CHARS_MAX, clip, is_id};
 use crate::diagnostic::{Event, Excerpt};
-use crate::recording::Cause;
+use crate::task::Task;
 
 /// The rows for messages in a report with code, and in a report without.
 const MESSAGE_ROWS_MAX: usize = 6;
 const ALONE_ROWS_MAX: usize = 10;
 const RECEIVERS_MAX: usize = 4;
-/// The links of a larger tree don't fit into a sentence.
-const TREE_SIZE_MAX: usize = 7;
 /// The copies that a node sends at once are looked for among this many messages before and after.
 const SIBLINGS_MAX: usize = 40;
 
@@ -31,6 +29,9 @@ pub(super) struct Story<'a> {
     pub(super) breach: &'a Breach,
     /// Shortens the long values in a text.
     pub(super) abridge: &'a dyn Fn(&str) -> String,
+    /// The rows of the [journey](super::journey), and how many of them the screen has room for.
+    pub(super) journey: &'a [Vec<&'a Message>],
+    pub(super) room: usize,
 }
 
 impl<'a> Story<'a> {
@@ -75,7 +76,8 @@ impl<'a> Story<'a> {
         self.breach.violation.messages.iter().chain(inputs).copied().chain(self.wrong()).collect()
     }
 
-    /// Groups messages into at most `max` rows. The inputs are the last to go, and a wrong message stays.
+    /// Groups messages into at most `max` rows, and adds those of the journey. The inputs are the last to go, and a
+    /// wrong message stays.
     fn rows(
         &self,
         ids: impl Iterator<Item = Id>,
@@ -83,10 +85,17 @@ impl<'a> Story<'a> {
         max: usize,
     ) -> Vec<Vec<&'a Message>> {
         let (mut rows, wrong) = (Vec::<Vec<&Message>>::new(), self.wrong());
+        let is_shown = |rows: &[Vec<&Message>], id| rows.iter().flatten().any(|it| it.id == id);
         for id in ids {
-            if !rows.iter().flatten().any(|it| it.id == id) {
-                rows.push(siblings(self.trace, &self.trace[id]));
+            if is_shown(&rows, id) {
+                continue;
             }
+            let folded = self.journey.iter().find(|row| row.iter().any(|it| it.id == id));
+            rows.push(match folded {
+                Some(row) => row.clone(),
+                None if self.journey.is_empty() => siblings(self.trace, &self.trace[id]),
+                None => vec![&self.trace[id]],
+            });
         }
         while rows.len() > max {
             let has = |row: usize, ids: &[Id]| rows[row].iter().any(|it| ids.contains(&it.id));
@@ -94,12 +103,17 @@ impl<'a> Story<'a> {
                 (0..rows.len() - 1).rev().min_by_key(|&it| (has(it, &wrong), has(it, inputs)));
             rows.remove(spare.unwrap_or(0));
         }
+        for row in self.journey.iter().take(self.room) {
+            if !is_shown(&rows, row[0].id) {
+                rows.push(row.clone());
+            }
+        }
         rows
     }
 
     /// An event for each row, and for the faults that have hit the rows' messages.
     fn events(&self, rows: &[Vec<&Message>], code: &[Excerpt]) -> Vec<(Moment, Event)> {
-        let Self { trace, breach, abridge } = *self;
+        let Self { trace, breach, abridge, .. } = *self;
         let (violation, wrong) = (&breach.violation, self.wrong());
         // Only their numbers tell an ignored request from an answered one of the same type.
         let has_twins = violation.ignored.is_some_and(|id| {
@@ -108,6 +122,12 @@ impl<'a> Story<'a> {
         let lines = code.iter().flat_map(|it| &it.lines).map(|it| it.text.as_str());
         let mentions: String =
             lines.chain([violation.text.as_str()]).collect::<Vec<_>>().join("\n");
+        // Any field may be a ticket, or may show what a node has sent in place of a value.
+        let has_ticket = |it: &&Message| {
+            it.paired.is_some() && it.values.is_empty() && it.fields["in_reply_to"].is_null()
+        };
+        let needs_all =
+            code.is_empty() || violation.accused.is_some() || rows.iter().flatten().any(has_ticket);
         let event = |row: &Vec<&Message>| {
             let message = row[0];
             let wanted = |name: &str, field: &Json| {
@@ -121,11 +141,15 @@ impl<'a> Story<'a> {
                         violation.lacks_reply && rows.iter().flatten().any(|it| !it.is_injected)
                             || is_named && message.link().is_some() && row.len() == 1
                     }
-                    false => is_named || code.is_empty() || message.link().is_none() || has_value(),
+                    false => is_named || needs_all || message.link().is_none() || has_value(),
                 }
             };
             let body = serde_json::from_str(&message.body).unwrap_or_default();
-            let mut to: Vec<String> = row.iter().map(|it| it.to.to_string()).collect();
+            let mut seen = BTreeSet::new();
+            let receivers = row.iter().map(|it| it.to).filter(|&to| seen.insert(to));
+            let mut to: Vec<String> = receivers.map(|to| to.to_string()).collect();
+            let fate = [fate(trace, row, breach), repeats(row, to.len())];
+            let fate = Vec::from_iter(fate.into_iter().flatten()).join(", ");
             if to.len() > RECEIVERS_MAX + 1 {
                 let rest = format!("{} more", to.len() - RECEIVERS_MAX);
                 to.splice(RECEIVERS_MAX.., [rest]);
@@ -136,14 +160,14 @@ impl<'a> Story<'a> {
                 to: to.join(", "),
                 kind: clip(message.kind(), NAME_CHARS_MAX),
                 fields: body::fields(&body, wanted, &violation.text, abridge),
-                fate: fate(trace, row, breach),
+                fate: (!fate.is_empty()).then_some(fate),
                 place: place(trace.code.line_of(message)),
                 is_wrong: row.iter().any(|it| wrong.contains(&it.id)),
             };
             (message.sent, event)
         };
         let shown: Vec<&Message> = rows.iter().flatten().copied().collect();
-        let mut events = faults(trace, &shown, breach);
+        let mut events = faults::rows(trace, &shown, breach);
         events.extend(rows.iter().map(event));
         events.extend(self.untraced());
         events
@@ -178,11 +202,6 @@ fn siblings<'a>(trace: &'a Trace, message: &'a Message) -> Vec<&'a Message> {
     let work = |it: &Message| {
         trace.code.origins.get(&it.id).map(|origin| (origin.span, trace.code.line_of(it)))
     };
-    let content = |it: &Message| {
-        let mut body: Json = serde_json::from_str(&it.body).unwrap_or_default();
-        body.as_object_mut().map(|it| it.remove("msg_id"));
-        body
-    };
     if message.link().is_none() || work(message).is_none() {
         return vec![message];
     }
@@ -194,9 +213,24 @@ fn siblings<'a>(trace: &'a Trace, message: &'a Message) -> Vec<&'a Message> {
     near.filter(is_alike).collect()
 }
 
-/// Whether a message is lost to a fault. Without a tree, most peers only exist as names, and that plays no part.
-fn is_lost(trace: &Trace, message: &Message) -> bool {
-    message.lost.is_some_and(|it| it != Cause::Down || trace.cluster.tree.is_some())
+/// A body without the number that each copy has of its own.
+fn content(message: &Message) -> Json {
+    let mut body: Json = serde_json::from_str(&message.body).unwrap_or_default();
+    body.as_object_mut().map(|it| it.remove("msg_id"));
+    body
+}
+
+/// Says how many messages a row stands for, unless they are copies that have gone to its receivers at once.
+fn repeats(row: &[&Message], receivers: usize) -> Option<String> {
+    let (first, last) = (row[0], row[row.len() - 1]);
+    let is_at_once = last.sent.at <= first.sent.at + TICK;
+    let until =
+        if is_at_once { String::new() } else { format!(" until {} ms", last.sent.at.as_millis()) };
+    let model = content(first);
+    if row[1..].iter().any(|it| content(it) != model) {
+        return Some(format!("and {} similar{until}", row.len() - 1));
+    }
+    (row.len() > receivers || !is_at_once).then(|| format!("{} messages{until}", row.len()))
 }
 
 fn fate(trace: &Trace, row: &[&Message], breach: &Breach) -> Option<String> {
@@ -214,76 +248,18 @@ fn fate(trace: &Trace, row: &[&Message], breach: &Breach) -> Option<String> {
         0 if message.is_injected => "sent by the checker".to_owned(),
         0 if breach.violation.lacks_reply
             && message.role == Role::Push
-            && message.fields["msg_id"].is_null() =>
+            && breach.violation.leads.first() == Some(&Lead::handled(message)) =>
         {
-            "has no msg_id".to_owned()
+            let has_id = !message.fields["msg_id"].is_null();
+            if has_id { "not acknowledged" } else { "has no msg_id, not acknowledged" }.to_owned()
         }
+        0 if message.paired == Some(Paired::ByOrder) && trace.task == Task::Failure => {
+            "names no forward, so it counts for the oldest".to_owned()
+        }
+        0 if message.reading.omits_zero && message.values.len() == 1 => "stands for 0".to_owned(),
         0 => format!("arrives at {} ms", delay.filter(|_| row.len() == 1)?),
         count if count == row.len() => "lost".to_owned(),
         count if count > RECEIVERS_MAX => format!("{count} are lost"),
         _ => format!("lost to {}", names(lost.filter_map(|it| it.to.node()))),
     })
-}
-
-/// The tree, and a sentence for each fault that has lost one of the messages.
-fn faults(trace: &Trace, shown: &[&Message], breach: &Breach) -> Vec<(Moment, Event)> {
-    let cluster = &trace.cluster;
-    let links = cluster.tree.iter().flatten().map(|(one, other)| format!("{one}-{other}"));
-    let has_tree = cluster.tree.is_some() && (2..=TREE_SIZE_MAX).contains(&cluster.size);
-    let tree = has_tree.then(|| format!("The tree is {}.", links.collect::<Vec<_>>().join(", ")));
-    let lost = || shown.iter().filter(|it| is_lost(trace, it));
-    let is_hit = |node: &Node| has_tree || lost().any(|it| it.to == *node);
-    let dead = cluster.nodes().filter(|it| !trace.logs.contains_key(it)).filter(is_hit);
-    let dead = subject(dead.collect(), "down");
-    let mut told = vec![(0, Vec::from_iter(tree.into_iter().chain(dead)))];
-    let state = |at: Moment| trace.faults.iter().rposition(|it| it.0 <= at).unwrap_or(0);
-    let losses = lost().filter(|it| it.lost != Some(Cause::Down));
-    let losses = losses.map(|it| (state(it.sent), cause(&trace.faults[state(it.sent)].1, it)));
-    // A node that is cut off in the end may be why something never arrives.
-    let last = breach.violation.waited.map(|_| state(breach.found));
-    let last = last
-        .map(|it| (it, subject(trace.faults[it].1.isolated.iter().copied().collect(), "cut off")));
-    for (state, sentence) in losses.chain(last) {
-        let Some(sentence) = sentence else { continue };
-        if !told.iter().any(|it| it.1.contains(&sentence)) {
-            match told.iter_mut().find(|it| it.0 == state) {
-                Some((_, sentences)) => sentences.push(sentence),
-                None => told.push((state, vec![sentence])),
-            }
-        }
-    }
-    let event = |(state, sentences): (usize, Vec<String>)| {
-        let since = trace.faults[state].0;
-        (since, Event::Fault { at: Some(since.at.as_millis() as u64), text: sentences.join(" ") })
-    };
-    told.into_iter().filter(|it| !it.1.is_empty()).map(event).collect()
-}
-
-/// "n2 is down."
-fn subject(nodes: BTreeSet<Node>, state: &str) -> Option<String> {
-    match nodes.len() {
-        0 => None,
-        1 => Some(format!("{} is {state}.", names(nodes))),
-        2..=RECEIVERS_MAX => Some(format!("{} are {state}.", names(nodes))),
-        count => Some(format!("{count} nodes are {state}.")),
-    }
-}
-
-/// Why a state of the network has lost a message.
-fn cause(faults: &Faults, message: &Message) -> Option<String> {
-    let (from, to) = message.link()?;
-    if !faults.isolated.contains(&from) && !faults.isolated.contains(&to) {
-        return Some(match message.lost? {
-            Cause::Cut => format!("The link from {from} to {to} is cut."),
-            Cause::Loss => {
-                format!("The network loses {:.0} % of the messages.", faults.loss * 100.0)
-            }
-            _ if message.role == Role::Push && faults.unpushed.contains(&to) => {
-                format!("The network loses the forwards to {to}.")
-            }
-            _ if message.role == Role::Push => "The network loses some copies of a value.".into(),
-            _ => "The network loses the gossip.".into(),
-        });
-    }
-    subject(faults.isolated.iter().copied().collect(), "cut off")
 }

@@ -173,7 +173,7 @@ impl Network<'_> {
             }
             if waits >= if kind == "init" && is_starved { STARVED_FACTOR } else { HANG_FACTOR } {
                 let progress = Progress::of(&self.trace, node, asked, self.trace.now);
-                return Err(progress.hang(self.open_read(node)).waited(limit * waits).into());
+                return Err(progress.hang(self.open_read(node)).into());
             }
         }
         self.gauge.on_answered();

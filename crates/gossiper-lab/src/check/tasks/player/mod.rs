@@ -113,7 +113,6 @@ impl<'a> Player<'a> {
         self.network.finish();
         if let Some(Stop::Misconduct(violation)) = stop {
             self.record(CONDUCT, violation);
-            self.undecided = None;
         }
         let (terms, cost) = (self.network.terms(), self.network.cost());
         let Player {

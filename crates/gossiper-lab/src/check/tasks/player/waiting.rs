@@ -193,12 +193,13 @@ impl Player<'_> {
             first.and_then(|(node, &it)| self.trace().copies(node, it, request.sent).next());
         let first = first.filter(|it| it.id != request.id);
         let known = if first.is_some() { " for a value that it already has" } else { "" };
+        let waited = TICK * self.trace().patience();
         let violation = Violation::new(
-            format!("{} doesn't answer `{}`{known}", request.to, request.kind()),
+            format!("{} doesn't answer `{}`{known} within {waited:?}", request.to, request.kind()),
             [request].into_iter().chain(stray).chain(first),
         )
         .unanswered()
-        .waited(TICK * self.trace().patience());
+        .timed_out();
         Err(violation
             .see([Lead::Handled(request.id)])
             .see(request.to.node().map(Lead::Threads))

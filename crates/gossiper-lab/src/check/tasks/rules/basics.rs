@@ -39,6 +39,8 @@ fn answers_only_requests(trace: &Trace) -> Judged {
 pub(super) const STORES: Rule =
     Rule::new("stores", "`read` lists every value that a node has received, once", stores);
 
+const OMITTED_ZERO: &str = "The sender has left out the field for the value 0, so the receiver must read a missing field as 0.";
+
 fn stores(trace: &Trace, findings: &mut Findings) -> Judged {
     for (node, log) in &trace.logs {
         let mut listed = log.listed.iter().peekable();
@@ -105,9 +107,13 @@ fn stores(trace: &Trace, findings: &mut Findings) -> Judged {
                     offer.kind()
                 );
                 let read = trace.logs[&node].reads.last().map(|&it| &trace[it]);
-                Violation::new(text, [offer].into_iter().chain(read))
+                let violation = Violation::new(text, [offer].into_iter().chain(read))
                     .see([Lead::Handled(offer.id)])
-                    .see(read.map(Lead::wrong))
+                    .see(read.map(Lead::wrong));
+                match value == 0 && offer.reading.omits_zero {
+                    true => violation.see([Lead::sent(offer)]).note(OMITTED_ZERO),
+                    false => violation,
+                }
             })?;
         }
     }

@@ -390,11 +390,19 @@ fn pending(
                     || pending > timed_out.saturating_add(high) && until <= trace.now.tick
                 {
                     strikes.add(|| {
-                        let text = format!(
-                            "{} awaits {} acknowledgements and reports {timed_out} as `timed_out`, but its `pending` is {pending}",
-                            ledger.node,
-                            between(low, high.max(low))
-                        );
+                        let node = ledger.node;
+                        let awaits = |count| counted(count, "acknowledgement");
+                        let truth = if pending < low {
+                            format!("{node} awaits at least {}", awaits(low))
+                        } else if pending < included.saturating_add(low) {
+                            let least = included.saturating_add(low);
+                            format!("with the {timed_out} in `timed_out`, {node} has awaited at least {}", awaits(least))
+                        } else if timed_out == 0 {
+                            format!("{node} awaits at most {}", awaits(high))
+                        } else {
+                            format!("{node} awaits at most {} besides the {timed_out} in `timed_out`", awaits(high))
+                        };
+                        let text = format!("{truth}, but its `pending` is {pending}");
                         let recent = ledger.pushes.iter().rev().filter(|it| it.push.sent < request.sent).take(2);
                         let recent = recent.flat_map(|it| [Some(it.push), it.push.answer.map(|ack| &trace[ack])]);
                         let shown = awaited().map(|it| it.push).chain(recent.flatten());

@@ -17,7 +17,7 @@ pub(super) const NOT_EARLY: Rule =
         .ours("480 ms count as 500");
 pub(super) const BYPASSES: Rule =
     Rule::new("bypasses", "The nodes behind a silent neighbor get the value directly", bypasses)
-        .ours("direct messages may go to the children, the subtree, or everyone")
+        .ours("direct messages may go to everyone, to the whole subtree, or to the children if those forward the value and silent children are bypassed too")
         .given(&["forwards"]);
 pub(super) const NOT_LATE: Rule =
     Rule::new("not-late", "After 500 ms, `check_acks` triggers the fallback", not_late)
@@ -29,7 +29,8 @@ pub(super) const LOGS: Rule = Rule::new("logs", "Each failed forward is logged t
     .repeated()
     .given(&["timeouts"]);
 
-const NAMING: &str = "A message counts as an acknowledgement if it names its forward, by `in_reply_to` or by the value.";
+const NAMING: &str =
+    "gossiper's choice: an acknowledgement repeats its forward's `msg_id`, value, or ticket.";
 
 fn acknowledges(trace: &Trace, findings: &mut Findings) -> Judged {
     for relay in tree::relays(trace) {
@@ -38,20 +39,20 @@ fn acknowledges(trace: &Trace, findings: &mut Findings) -> Judged {
             findings.cases += 1;
             if forward.answer.is_none() {
                 findings.owes(trace, delivered, || {
-                    let text =
-                        format!("{} doesn't acknowledge a forward of {}", forward.to, relay.value);
+                    let (to, value) = (forward.to, relay.value);
+                    let earlier =
+                        to.node().and_then(|to| trace.copies(to, value, delivered).next());
+                    let known =
+                        if earlier.is_some() { ", a value that it already has" } else { "" };
+                    let text = format!("{to} doesn't acknowledge a forward of {value}{known}");
                     let back = trace.messages[forward.id..]
                         .iter()
                         .filter(|it| it.sent > delivered && it.role != Role::Push)
-                        .find(|it| (it.from, it.to) == (forward.to, forward.from));
-                    let first = forward
-                        .to
-                        .node()
-                        .and_then(|to| trace.copies(to, relay.value, delivered).next());
-                    let violation =
-                        Violation::new(text, [forward].into_iter().chain(back).chain(first))
-                            .unhandled(trace, forward)
-                            .see(back.map(Lead::sent));
+                        .filter(|it| (it.from, it.to) == (forward.to, forward.from))
+                        .find(|it| it.paired.is_none());
+                    let violation = Violation::new(text, [forward].into_iter().chain(back))
+                        .unhandled(forward, Some(relay.value))
+                        .see(back.map(Lead::sent));
                     match back {
                         Some(_) => violation.unanswered().note(NAMING),
                         None => violation.unanswered(),
@@ -149,15 +150,21 @@ fn bypasses(trace: &Trace, findings: &mut Findings) -> Judged {
                         format!("{value} never reaches {node} behind the silent {}", names(silent))
                     }
                 };
-                match forward {
-                    Some(forward) => Violation::new(text, fallback::story(trace, forward, value))
-                        .see(fallback::leads(trace, forward, value))
-                        .see(forward.from.node().map(Lead::Threads)),
-                    None => {
-                        let shown = [origin.cause].into_iter().chain(lost()).chain(pushes());
-                        Violation::new(text, shown).overdue(trace, origin.node, origin.cause.sent)
-                    }
-                }
+                let holder = fallback::last_holder(trace, origin.node, *node, value);
+                let receipt = trace.all(&trace.logs[&holder].values[&value].arrivals).next();
+                let since = receipt.unwrap_or(origin.cause).arrived();
+                let Some(forward) = forward else {
+                    return Violation::new(text, []).overdue(holder, value, since);
+                };
+                let check = fallback::idle_check(trace, forward, value);
+                Violation::new(text, [forward].into_iter().chain(check))
+                    .see(fallback::leads(trace, forward, value))
+                    .see(forward.from.node().map(Lead::Threads))
+                    .accuse(
+                        holder,
+                        Some(value),
+                        if forward.from == holder { forward.sent } else { since },
+                    )
             })?;
         }
     }

@@ -13,20 +13,31 @@ use crate::check::tasks::violation::Lead;
 /// The time for which a node awaits an acknowledgement.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A lost forward, and what its sender has done after the timeout: its direct messages, or else its answer to the
-/// first `check_acks` that must have found the timeout.
-pub(super) fn story<'a>(trace: &'a Trace, forward: &'a Message, value: Value) -> Vec<&'a Message> {
-    let Some(node) = forward.from.node() else { return vec![forward] };
+/// If a lost forward has had no fallback, its sender's answer to the first `check_acks` that must have found the timeout.
+pub(super) fn idle_check<'a>(
+    trace: &'a Trace,
+    forward: &'a Message,
+    value: Value,
+) -> Option<&'a Message> {
+    let node = forward.from.node().filter(|_| reactions(trace, forward, value).next().is_none())?;
+    let checks = trace.answered(node, "check_acks").into_iter();
+    let mut answers = checks.map(|it| it.1).filter(|it| it.sent.at > forward.sent.at + TIMEOUT);
+    let counted = answers.clone().find(|it| it.fields["timed_out"] != 0);
+    counted.or_else(|| answers.find(|it| it.sent.at >= forward.sent.at + OVERDUE))
+}
 
-    let mut after: Vec<_> = reactions(trace, forward, value).take(3).collect();
-    if after.is_empty() {
-        let checks = trace.answered(node, "check_acks").into_iter();
-        let mut answers = checks.map(|it| it.1).filter(|it| it.sent.at > forward.sent.at + TIMEOUT);
-        let counted = answers.clone().find(|it| it.fields["timed_out"] != 0);
-        after
-            .extend(counted.or_else(|| answers.find(|it| it.sent.at >= forward.sent.at + OVERDUE)));
+/// The last node that has a value on the path from the value's origin to another node.
+pub(super) fn last_holder(trace: &Trace, origin: Node, goal: Node, value: Value) -> Node {
+    let mut open = vec![(origin, origin, origin)];
+    while let Some((node, parent, holder)) = open.pop() {
+        if node == goal {
+            return holder;
+        }
+        let has_value = trace.logs.get(&node).is_some_and(|log| log.lists(value));
+        let children = trace.cluster.neighbors(node).filter(|&child| child != parent);
+        open.extend(children.map(|child| (child, node, if has_value { node } else { holder })));
     }
-    [forward].into_iter().chain(after).collect()
+    origin
 }
 
 /// The leads for a forward whose fallback is missing or incomplete, the likeliest first.

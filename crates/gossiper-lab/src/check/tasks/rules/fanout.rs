@@ -26,11 +26,6 @@ pub(super) const RANDOM: Rule =
         .ours("K is at most 14, and every peer has the same chance")
         .given(&["once", "k-peers"]);
 
-/// How a node got a value, and what it did with it.
-fn story<'a>(trace: &'a Trace, known: &'a Known) -> impl Iterator<Item = &'a Message> {
-    trace.all(&known.arrivals).take(2).chain(trace.all(&known.pushes))
-}
-
 fn not_back(trace: &Trace, findings: &mut Findings) -> Judged {
     for (node, value, known) in trace.knowledge().filter(|(_, _, it)| !it.pushes.is_empty()) {
         let Some(End::Node(source)) = trace.source(known) else { continue };
@@ -138,9 +133,8 @@ fn to_k_peers(trace: &Trace, findings: &mut Findings) -> Judged {
                 None if is_relay => Lead::sent(first),
                 None => Lead::Setup(node),
             };
-            let broken = |text| {
-                Violation::new(text, story(trace, known)).unhandled(trace, first).see([second])
-            };
+            let broken =
+                |text| Violation::new(text, [first]).unhandled(first, Some(value)).see([second]);
             match known.pushes.len() {
                 0 if is_relay => {
                     broken(format!("{node} doesn't send on {value}, which a peer sent it"))

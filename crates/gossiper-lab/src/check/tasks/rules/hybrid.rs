@@ -13,8 +13,13 @@ use crate::text::counted;
 pub(super) const ALONG_TREE: Rule =
     Rule::new("along-tree", "A forward keeps to the tree", along_tree)
         .ours("a node may deliver directly after 150 ms");
-pub(super) const AT_ONCE: Rule =
-    Rule::new("at-once", "A new value follows the tree at once", at_once).repeated();
+pub(super) const AT_ONCE: Rule = Rule::new(
+    "at-once",
+    "A new value follows the tree at once",
+    at_once,
+)
+.ours("most forwards must leave within 150 ms, or proportionally later under a higher time limit")
+.repeated();
 pub(super) const DELIVERY_INFO: Rule = Rule::new(
     "delivery-info",
     "`delivery_info` reports the path and the hops of a value's first arrival",
@@ -61,11 +66,9 @@ fn at_once(trace: &Trace, findings: &mut Findings) -> Judged {
         findings.cases += prompt;
         if late.len() >= LATE_FORWARDS && late.len() > prompt {
             let (relay, forward) = &late[0];
-            let violation = Violation::new(
-                format!("{} holds {} back", relay.node, relay.value),
-                [relay.cause, forward],
-            );
-            return Err(violation.waited(limit));
+            let held = forward.sent.at.as_millis() - relay.cause.arrived().at.as_millis();
+            let text = format!("{} holds {} back for {held} ms", relay.node, relay.value);
+            return Err(Violation::new(text, [relay.cause, forward]));
         }
     }
     Ok(())
@@ -129,11 +132,13 @@ fn true_hops(
 
 fn gossip_hops(trace: &Trace, findings: &mut Findings) -> Judged {
     for ((node, value), answer) in first_reports(trace) {
-        if answer.fields["delivered_via"] == "gossip" {
+        let known = &trace.logs[&node].values[&value];
+        // A wrong path breaks another rule.
+        if answer.fields["delivered_via"] == "gossip" && possible_paths(trace, known)[1] {
             findings.cases += 1;
             if count(answer, "hops")? == 0 {
-                let text = format!("{value} came to {node} from a peer, but its `hops` is 0");
-                let arrivals = trace.all(&trace.logs[&node].values[&value].arrivals);
+                let text = format!("{node} reports that {value} came by gossip, but with 0 `hops`");
+                let arrivals = trace.all(&known.arrivals).filter(|it| paths(trace, it)[1]);
                 return Err(Violation::new(text, arrivals.take(1).chain([answer])).about("hops"));
             }
         }

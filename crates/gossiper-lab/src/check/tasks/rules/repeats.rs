@@ -159,10 +159,16 @@ fn again(trace: &Trace, value: Value, known: &Known, push: &Message) -> Violatio
         .all(&known.repeats)
         .rev()
         .find(|it| it.arrived() < push.sent && it.sent.tick + 2 >= push.sent.tick);
-    let text = format!("{} sends {value} again, although its forwards have arrived", push.from);
-    let violation = Violation::new(text, [first, push].into_iter().chain(ack).chain(repeat));
     // A direct message is the answer to a missing acknowledgement, whatever else has arrived.
     let is_direct = push.link().is_some_and(|(from, to)| !trace.cluster.is_link(from, to));
+    let Message { from, to, .. } = push;
+    let text = match is_direct && trace.task == Task::Failure {
+        true => format!(
+            "{from} sends {value} directly to {to}, although its forwards were acknowledged in time"
+        ),
+        false => format!("{from} sends {value} again, although its forwards have arrived"),
+    };
+    let violation = Violation::new(text, [first, push].into_iter().chain(ack).chain(repeat));
     match ack.filter(|_| repeat.is_none() || is_direct) {
         Some(ack) => violation.see([Lead::handled(ack), Lead::sent(first), Lead::wrong(push)]),
         None => violation,

@@ -198,7 +198,7 @@ fn on_request(trace: &Trace, findings: &mut Findings) -> Judged {
                         counted(asked, "round"),
                         sent.count()
                     );
-                    Violation::new(text, [request, answer]).unhandled(trace, request)
+                    Violation::new(text, [request, answer]).unhandled(request, None)
                 })?;
                 lacks_syncs = true;
                 break;

@@ -1,7 +1,7 @@
 //! The parts that every rule is made of.
 
 use crate::check::tasks::message::{Message, Moment, Node};
-use crate::check::tasks::trace::{TICK, Trace};
+use crate::check::tasks::trace::Trace;
 use crate::check::tasks::violation::Violation;
 
 pub(in crate::check::tasks) struct Rule {
@@ -114,7 +114,7 @@ impl Findings {
         violation: impl FnOnce() -> Violation,
     ) -> Judged {
         if trace.now.tick >= since.tick + trace.patience() || trace.is_long_silent(since) {
-            return Err(violation().waited(TICK * trace.patience()));
+            return Err(violation().timed_out());
         }
         self.need.get_or_insert(Need::Time);
         Ok(())

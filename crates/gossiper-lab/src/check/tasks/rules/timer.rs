@@ -23,23 +23,24 @@ pub(super) const GOSSIP: Rule =
 /// Rounds of a wrong size must show this many times.
 const WRONG_ROUNDS: usize = 6;
 
-/// The pause that has lasted too long, if there is one, with what the nodes got meanwhile.
-fn silence(trace: &Trace, since: Moment) -> Option<String> {
-    if !trace.has_timer_fired(since) {
+/// Says what a node has got during a pause of its timer. A timer may need input, or may be put off by input.
+fn inputs(trace: &Trace, node: Node, since: Moment) -> Option<String> {
+    let mut later = trace.messages.iter().rev().take_while(|it| it.sent > since);
+    // A node that sends something else on its own has a timer that fires.
+    if later.any(|it| it.from == node && !matches!(it.role, Role::Client | Role::Reply)) {
         return None;
     }
-    let requests = trace.messages.iter().rev().take_while(|it| it.sent > since);
-    let beats = trace.now.beat - since.beat;
-    let traffic = if trace.now.tick - since.tick < beats / 2 {
-        " while no message arrives"
-    } else if requests.filter(|it| it.is_injected && it.role != Role::Reply).count() as u32
-        > beats / 4
-    {
-        " while messages keep arriving"
-    } else {
-        ""
-    };
-    Some(format!("for more than {:?}{traffic}", trace.time_limit))
+    let (beats, from) = (trace.now.beat - since.beat, since.at.as_millis());
+    if trace.now.tick - since.tick < beats / 2 {
+        return Some(format!(
+            "For most of the time after {from} ms, {node} got no input, not even a `read`."
+        ));
+    }
+    let inputs = trace.inputs(node, since..trace.now).filter(|it| it.role != Role::Reply);
+    let inputs: Vec<&Message> = inputs.filter(|it| it.is_injected).collect();
+    let kind = inputs.last()?.kind();
+    let count = inputs.iter().filter(|it| it.kind() == kind).count();
+    (count > beats as usize / 4).then(|| format!("After {from} ms, {node} got {count} `{kind}`."))
 }
 
 fn timed_rounds(trace: &Trace, findings: &mut Findings) -> Judged {
@@ -51,14 +52,16 @@ fn timed_rounds(trace: &Trace, findings: &mut Findings) -> Judged {
                 .filter(|it| !it.values.is_empty() && rounds::is_full(trace, node, it))
         };
         findings.cases += full().filter(|it| it.is_timed).count();
-        let last = full().next_back();
-        if let Some(silence) = silence(trace, last.map_or(first, |it| it.sent)) {
-            let shown = trace.all(&log.values[&value].arrivals).take(1).chain(last);
-            let violation =
-                Violation::new(format!("{node} has values, but makes no round {silence}"), shown);
-            return Err(violation
-                .overdue(trace, node, last.map_or(first, |it| it.sent))
-                .see([Lead::Started(node)]));
+        let since = full().next_back().map_or(first, |it| it.sent);
+        if trace.has_timer_fired(since) {
+            let text = format!(
+                "{node} has values, but after {} ms, its timer sends no `gossip_sync` with them for more than {:?}",
+                since.at.as_millis(),
+                trace.time_limit
+            );
+            let notes = Vec::from_iter(inputs(trace, node, since));
+            let violation = Violation { notes, ..Violation::new(text, []) };
+            return Err(violation.overdue(node, value, since).see([Lead::Started(node)]));
         }
     }
     round_sizes(trace)
@@ -129,16 +132,13 @@ fn timed_gossip(trace: &Trace, findings: &mut Findings) -> Judged {
         };
         let Some((since, value, node)) = log.listed.iter().find_map(lacking) else { continue };
         let since = last.map_or(since, |it| since.max(it.sent));
-        if let Some(silence) = silence(trace, since) {
-            let text = format!("{node} lacks {value}, and no node gossips {silence}");
-            let known = &log.values[&value];
-            let shown = trace
-                .all(&known.arrivals)
-                .take(1)
-                .chain(trace.all(&known.pushes).take(3))
-                .chain(last);
-            let violation = Violation::new(text, shown)
-                .overdue(trace, holder, since)
+        if trace.has_timer_fired(since) {
+            let limit = trace.time_limit;
+            let text = format!("{node} lacks {value}, and no node gossips for more than {limit:?}");
+            let (known, notes) =
+                (&log.values[&value], Vec::from_iter(inputs(trace, holder, since)));
+            let violation = Violation { notes, ..Violation::new(text, last) }
+                .overdue(holder, value, since)
                 .see([Lead::Started(holder)]);
             let has_late_push =
                 trace.all(&known.pushes).any(|it| it.sent.at > since.at + tree::PROMPT);

@@ -85,9 +85,10 @@ impl<'a> Relay<'a> {
             trace.all(&self.known.pushes).filter(|it| it.sent.at < self.cause.arrived().at + limit)
         {
             if push.to.node().is_some_and(|to| !trace.cluster.is_link(node, to)) {
-                let after = (push.sent.at - self.cause.arrived().at).as_millis();
+                let got = self.cause.arrived().at.as_millis();
+                let after = push.sent.at.as_millis() - got;
                 let text = format!(
-                    "after only {after} ms, {node} sends {value} to {}, which isn't its neighbor",
+                    "{node} got {value} at {got} ms, and only {after} ms later sends it to {}, which isn't its neighbor",
                     push.to
                 );
                 // A push without any delay has the wrong receiver, and a later push has the wrong deadline.
@@ -122,9 +123,9 @@ fn forwards(trace: &Trace, findings: &mut Findings) -> Judged {
             }
             findings.owes(trace, cause.arrived(), || {
                 let text = format!("{node} doesn't forward {value} to its neighbor {neighbor}");
-                let violation =
-                    Violation::new(text, [cause].into_iter().chain(trace.all(&known.pushes)));
-                violation.unhandled(trace, cause).see([Lead::Setup(node), Lead::sent(cause)])
+                Violation::new(text, [cause])
+                    .unhandled(cause, Some(value))
+                    .see([Lead::Setup(node), Lead::sent(cause)])
             })?;
         }
     }
