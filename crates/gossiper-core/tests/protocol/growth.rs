@@ -211,9 +211,9 @@ fn expect_little_more(sizes: &[usize]) {
     }
 }
 
-/// The bytes that a node holds after ten minutes in which it broadcast 120,000 values and heard
+/// The bytes that a node holds after it has broadcast 200 values per second and heard
 /// nothing from its peers, except for one word at the start if they speak frames.
-fn held_after_silence(members: u64, speaks_frames: bool) -> i64 {
+fn held_after_silence(members: u64, speaks_frames: bool, count: u64) -> i64 {
     let info = measure(|| {
         // Without rounds, which would send plain peers everything.
         let gossip_interval = Duration::from_secs(36_000);
@@ -225,13 +225,13 @@ fn held_after_silence(members: u64, speaks_frames: bool) -> i64 {
             bench.give_links(&[(0, 1), (1, 2), (2, 0)]);
             bench
         };
-        for value in 0..120_000 {
+        for value in 0..count {
             drop(bench.give(Input::Broadcast(payload(value))));
             if value % 20 == 0 {
                 drop(bench.run_for(Duration::from_millis(100)));
             }
         }
-        assert_eq!(bench.node.payload_count(), 120_000);
+        assert_eq!(bench.node.payload_count() as u64, count);
         // Its memory must not be freed before it has been counted.
         std::mem::forget(bench);
     });
@@ -240,11 +240,22 @@ fn held_after_silence(members: u64, speaks_frames: bool) -> i64 {
 
 #[test]
 fn a_silent_neighbor_costs_bounded_memory() {
-    let alone = held_after_silence(1, true);
+    expect_bounded_memory(30_000);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_a_neighbor_that_is_silent_for_ten_minutes_costs_bounded_memory() {
+    expect_bounded_memory(120_000);
+}
+
+fn expect_bounded_memory(count: u64) {
+    let alone = held_after_silence(1, true, count);
     for speaks_frames in [true, false] {
-        let kept = held_after_silence(3, speaks_frames) - alone;
-        // For each of two links, 8,192 values that wait, and as many in flight.
-        assert!(kept < 2 * 8_192 * (16 + 64), "{kept} bytes");
+        let kept = held_after_silence(3, speaks_frames, count) - alone;
+        // For each of two links, 8,192 values that wait, and as many in flight. A shorter run must be
+        // as sensitive to a leak per value, so it gets its share of that.
+        assert!(kept < 2 * 8_192 * (16 + 64) * count as i64 / 120_000, "{kept} bytes");
     }
 }
 

@@ -260,13 +260,17 @@ fn split(cluster: &mut Cluster, side: u16) {
 }
 
 proptest! {
-    #![proptest_config(cases(200))]
+    #![proptest_config(cases(100))]
 
     #[test]
     fn no_input_breaks_what_must_hold(steps in vec((0_u64..700, input()), 0..60)) {
-        for strategy in STRATEGIES {
-            check(strategy, steps.clone());
-        }
+        STRATEGIES.into_iter().for_each(|strategy| check(strategy, steps.clone()));
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn slow_no_further_input_breaks_what_must_hold(steps in vec((0_u64..700, input()), 0..60)) {
+        STRATEGIES.into_iter().for_each(|strategy| check(strategy, steps.clone()));
     }
 }
 

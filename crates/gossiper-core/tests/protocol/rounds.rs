@@ -6,7 +6,7 @@ use gossiper_core::{
     Config, Frame, Input, Message, MessageId, NodeId, Output, Shape, Strategy, Zone, Zones,
 };
 
-use crate::support::bench::{Bench, framed, frames, payload, rumor};
+use crate::support::bench::{Bench, framed, frames, messages, payload, rumor};
 use crate::support::config;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -82,6 +82,16 @@ fn a_node_of_a_sparse_tree_skips_no_round_while_it_hears_no_values() {
     leaf.node.set_shape(Shape::Sparse { uplink: Some(NodeId(2)) });
     assert!(leaf.node.next_wakeup().is_some_and(|due| due <= leaf.now));
     assert_eq!((leaf.node.uplink(), rounds_in(&mut leaf, 30)), (Some(NodeId(2)), 30));
+}
+
+#[test]
+fn a_node_of_a_sparse_tree_compares_with_a_new_peer_at_once() {
+    let mut leaf = calm_leaf();
+    leaf.node.set_shape(Shape::Sparse { uplink: Some(NodeId(2)) });
+    leaf.run_in_agreement(INTERVAL);
+    leaf.give(Input::PeerUp(NodeId(25)));
+    let sent = messages(leaf.run_for(INTERVAL / 10));
+    assert!(sent.iter().any(|&(to, _)| to == 25), "{sent:?}");
 }
 
 #[test]
