@@ -98,6 +98,17 @@ fn failure() {
     expect_failures(
         "failure",
         &[
+            // The age of a forward lacks its whole seconds, as with Rust's `subsec_millis`.
+            (
+                &[
+                    NO_TIMER,
+                    (
+                        "time.monotonic() >= deadline",
+                        "(time.monotonic() - deadline + TIMEOUT) % 1 >= TIMEOUT",
+                    ),
+                ],
+                "although it got `check_acks` earlier",
+            ),
             (&[(r#"== "check_acks":"#, r#"== "check":"#)], "doesn't answer `check_acks`"),
             (&[("pending=awaited", "pending=0")], "but its `pending` is"),
             (&[(ack, "pass")], "acknowledgement"),

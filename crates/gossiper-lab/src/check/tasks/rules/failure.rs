@@ -88,8 +88,13 @@ fn not_late(trace: &Trace, findings: &mut Findings) -> Judged {
             findings.cases += 1;
             // A node may answer first, and leave the direct messages to another thread.
             let later = ledger.checks.partition_point(|(request, _)| request.sent <= answer.sent);
-            let next = ledger.checks.get(later).map(|(request, _)| request.sent);
-            if next.is_some_and(|next| next < direct.sent) && late_answers.insert(answer.id) {
+            let checks = ledger.checks[later - 1..].windows(2);
+            let ignored = checks.take_while(|pair| pair[1].0.sent < direct.sent).map(|it| it[0].1);
+            // In virtual time, no thread starves, so each further `check_acks` without effect is a strike, too.
+            for ignored in ignored.take(if trace.is_virtual { usize::MAX } else { 1 }) {
+                if !late_answers.insert(ignored.id) {
+                    continue;
+                }
                 let Message { from, to, sent, .. } = awaited.push;
                 let after = (direct.sent.at - sent.at).as_millis();
                 let text = format!(
