@@ -58,7 +58,7 @@ pub(super) struct Circling {
     suspected_at: Option<Instant>,
     /// The early trials so far, or those of the epilogue.
     trials: u32,
-    held: Vec<(Link, Content, Message)>,
+    held: Vec<(Link, Option<Content>, Message)>,
     /// From the first message that an early trial has held to the last release.
     disturbed: Option<Range<Instant>>,
 }
@@ -137,13 +137,11 @@ impl Run {
         let Circling { state, suspects, held, disturbed, .. } = &mut self.circling;
         let reading = &message.reading;
         let State::Trying(trial) = state else { return self.pass(link, message) };
-        let Some(content) = Content::of(message.kind, reading.is_reply, &reading.values) else {
-            return self.pass(link, message);
-        };
-        let mut finding = trial.on_send(link, content, now);
-        let is_copy = !needs_copies && suspects.has_delivered(link, content);
-        if is_copy && trial.holds(link, content, reading.ids.own.is_some()) {
-            held.push((link, content, message));
+        let content = Content::of(message.kind, reading.is_reply, &reading.values);
+        let mut finding = content.and_then(|content| trial.on_send(link, content, now));
+        let copy = content.filter(|&it| !needs_copies && suspects.has_delivered(link, it));
+        if trial.holds(link, copy) {
+            held.push((link, copy, message));
             finding = finding.or((held.len() > HELD_MAX).then_some(Finding::Timer));
             if self.epilogue.is_none() {
                 disturbed.get_or_insert(now..now);
@@ -163,7 +161,7 @@ impl Run {
         let content = trial.suspicion.content;
         match trial.on_due(now) {
             Some(finding) => self.end_trial(finding),
-            None => self.release_if(|held| held == content),
+            None => self.release_if(|held| held == Some(content)),
         }
     }
 
@@ -193,7 +191,7 @@ impl Run {
         }
     }
 
-    fn release_if(&mut self, is_released: impl Fn(Content) -> bool) {
+    fn release_if(&mut self, is_released: impl Fn(Option<Content>) -> bool) {
         let Circling { held, disturbed, .. } = &mut self.circling;
         let released: Vec<_> =
             held.extract_if(.., |(_, content, _)| is_released(*content)).collect();

@@ -4,7 +4,10 @@
 //! the nodes. A node that forwards copies falls silent, and resumes when the copies are released. If that happens twice in a
 //! row, the values circle.
 //!
-//! A timer that waits for an answer also falls silent. So the suspect's own messages to its peers pass, and so do all answers.
+//! A timer that waits for an answer also falls silent. So the suspect's own messages to its peers pass, and so do their answers.
+//!
+//! Its copies to itself must be held, because a node that forwards copies to itself never runs out of them. When those are
+//! released, its answers to itself are held instead. A forwarder resumes without them, and a waiting timer doesn't.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -21,7 +24,7 @@ const SILENCE_MIN: Duration = Duration::from_secs(1);
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(4);
 /// A busy node may forward a copy this long after it was delivered.
 const BACKLOG: Duration = Duration::from_secs(3);
-/// A node has resumed when it has sent the content this often. A late retry sends it once.
+/// A node has resumed when it has sent the content this often for each request that it may have open. A late retry sends it once.
 const RESUMED: u32 = 2;
 /// How often a node must fall silent and resume.
 const CYCLES: u32 = 2;
@@ -41,8 +44,9 @@ pub(super) enum Finding {
 enum Stage {
     /// When the suspect last got the content, and when it last got or sent it.
     Holding { received: Instant, active: Instant },
-    /// The content passes again, and the suspect has sent it this often.
-    Released { since: Instant, sends: u32 },
+    /// The content passes again, and the suspect has sent it this often. `own` of the released copies, at most a pile, were
+    /// the suspect's copies to itself.
+    Released { since: Instant, sends: u32, own: u32 },
 }
 
 #[derive(Debug)]
@@ -54,7 +58,7 @@ pub(super) struct Trial {
     stage: Stage,
     /// How often the suspect has fallen silent and resumed.
     cycles: u32,
-    /// Whether the suspect may be waiting for an answer that a fault, or this trial, keeps from it.
+    /// Whether the suspect may be waiting for an answer that a fault keeps from it.
     may_wait: bool,
     /// The copies of the content that are held, by link.
     piles: HashMap<Link, u32>,
@@ -90,25 +94,21 @@ impl Trial {
         since + self.silence
     }
 
-    /// Whether to hold back a content that its link has delivered before. Copies of other values are held too, because they
-    /// may multiply. Another type may be an acknowledgement that the dialect doesn't recognize.
-    pub(super) fn holds(&mut self, (from, to): Link, content: Content, has_id: bool) -> bool {
-        let is_tried = content == self.suspicion.content;
-        let is_held = match is_tried {
-            // A node that forwards copies to itself never runs out of them.
-            true => {
-                matches!(self.stage, Stage::Holding { .. })
-                    && (from != self.suspect() || to == from)
+    /// Whether to hold back a message. `copy` is its content, if its link has delivered that before. Copies of other values
+    /// are held too, because they may multiply. Another type may be an acknowledgement that the dialect doesn't recognize.
+    pub(super) fn holds(&mut self, (from, to): Link, copy: Option<Content>) -> bool {
+        let is_own = from == self.suspect();
+        if copy == Some(self.suspicion.content) {
+            let is_held = matches!(self.stage, Stage::Holding { .. }) && (!is_own || to == from);
+            if is_held {
+                *self.piles.entry((from, to)).or_default() += 1;
             }
-            false => content.kind == self.suspicion.content.kind && from != self.suspect(),
-        };
-        if is_held && is_tried {
-            *self.piles.entry((from, to)).or_default() += 1;
-            // A single node can circle only through itself, and no timer has a reason to do that hundreds of times a second.
-            let surges_to_itself = self.suspicion.is_surge && self.suspicion.link == (from, to);
-            self.may_wait |= from == self.suspect() && has_id && !surges_to_itself;
+            is_held
+        } else if is_own {
+            to == from && matches!(self.stage, Stage::Released { own: 1.., .. })
+        } else {
+            copy.is_some_and(|copy| copy.kind == self.suspicion.content.kind)
         }
-        is_held
     }
 
     /// A node sends a message with a content.
@@ -123,7 +123,7 @@ impl Trial {
         }
         match &mut self.stage {
             Stage::Holding { .. } => return self.on_activity(now),
-            Stage::Released { sends, .. } if *sends + 1 < RESUMED => *sends += 1,
+            Stage::Released { sends, own, .. } if *sends + 1 < RESUMED * (*own).max(1) => *sends += 1,
             Stage::Released { .. } if self.cycles + 1 < CYCLES => {
                 self.cycles += 1;
                 self.stage = Stage::Holding { received: now, active: now };
@@ -164,13 +164,14 @@ impl Trial {
 
     /// The current stage has run out. Without a finding, the held copies of the content must be released.
     pub(super) fn on_due(&mut self, now: Instant) -> Option<Finding> {
+        let own = self.piles.get(&(self.suspect(), self.suspect())).map_or(0, |&own| own.min(PILE));
         // Nodes whose copies pile up don't wait for answers.
         let is_piled = self.piles.drain().any(|(_, copies)| copies >= PILE);
         let may_wait = std::mem::take(&mut self.may_wait) && !is_piled;
         if may_wait || matches!(self.stage, Stage::Released { .. }) {
             return Some(Finding::Unclear);
         }
-        self.stage = Stage::Released { since: now, sends: 0 };
+        self.stage = Stage::Released { since: now, sends: 0, own };
         None
     }
 }

@@ -245,6 +245,20 @@ fn a_sound_node_that_surges_gets_its_whole_recovery_and_a_word_about_its_figures
 }
 
 #[test]
+fn a_loop_that_waits_for_its_own_answers_is_not_circling() {
+    for waits in [Waits::ForEachAnswer, Waits::InAWindow, Waits::WithBackoff] {
+        for (pause_ms, timeout_ms) in [(4, 1500), (4, 5000), (200, 1500)] {
+            let threads = Threads::PerValue;
+            let design =
+                Design { threads, waits, timeout_ms, pause_ms, includes_itself: true, ..LOOP };
+            let (time_limit, quiet) = (Duration::from_secs(2), Some(Duration::from_secs(1)));
+            let (results, _) = run(&RunConfig { time_limit, quiet, ..small(1, 0) }, design, 0);
+            assert_eq!(results.figures.valid, Verdict::Valid, "{design:?}: {:#?}", results.reasons);
+        }
+    }
+}
+
+#[test]
 fn a_value_that_an_early_trial_has_kept_from_leaving_a_killed_node_is_not_lost() {
     let design = Design { pause_ms: 4, timeout_ms: 1000, ..LOOP };
     let mut orphaned = 0;
@@ -267,6 +281,7 @@ fn forwarded_copies_fail_however_they_circle() {
         (4, 50, false, "[]", false),
         (4, 200, false, "[]", false),
         (1, 1, true, "[]", true),
+        (1, 100, true, "[]", false),
         (3, 20, true, "[]", true),
         (6, 20, false, "[]", true),
         (9, 20, false, cut, true),
