@@ -47,10 +47,12 @@ function growthPanel(box, cases) {
   const series = [...measured, ...[...theories.values()].reverse()];
   const spreads = measured.flatMap((line) => line.spreads).filter(Boolean);
   const top = Math.max(1, ...series.flatMap((line) => line.points), ...spreads.map((it) => it.max));
-  const isLate = spreads.some((it) => it.median === null);
+  const late = programs.flat().filter((row) => row.rounds?.median === null);
+  // More time helps neither nodes that have stopped sending nor a program with a mistake.
+  const advice = late.some((row) => row.still_sending !== false && row.problems.length === 0) ? " Raise --time-limit." : "";
   return chart(box, {
     title: cases[0].title.replace(/^\d+ nodes/, `${sizes[0]} to ${sizes.at(-1)} nodes`),
-    note: isLate ? "Where a point is missing, the run ended before all nodes had the value. Raise --time-limit." : "",
+    note: late.length > 0 ? `Where a point is missing, the run ended before all nodes had the value.${advice}` : "",
     label: "rounds until all nodes have a value, by the number of nodes",
     height: innerWidth < 640 ? 280 : 340,
     data: [sizes, ...series.map((line) => line.points)],
