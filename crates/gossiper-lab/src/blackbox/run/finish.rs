@@ -121,7 +121,7 @@ impl Run {
         let lateness_ms = Quantiles::of_sorted(&about.lateness_ms);
         let lag = lateness_ms.and_then(|late| Duration::try_from_secs_f64(late.p99 / 1000.0).ok());
         let lag = lag.unwrap_or_default();
-        let allowance = self.allowance(&figures, &judgement);
+        let allowances = self.allowances(&figures, &judgement);
         let mut explanation = match figures.valid {
             Verdict::Invalid => examiner.failure(&evidence, example),
             Verdict::Valid | Verdict::Unknown => {
@@ -152,7 +152,7 @@ impl Run {
         // These faults come from a valid plan.
         let faults = FaultPlan::new(self.config.nodes.len(), self.applied).unwrap_or_default();
         let history = self.history;
-        let files = Files { history, faults, values, example, is_excused, allowance, explanation };
+        let files = Files { history, faults, values, example, is_excused, allowances, explanation };
         if let Some((challenge, deviations)) = about.challenge {
             files.judge(&mut results, challenge, deviations);
         }

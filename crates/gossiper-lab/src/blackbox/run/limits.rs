@@ -1,7 +1,7 @@
-//! Holds a run against the limits of a challenge, and allows for a slow machine.
+//! Holds a run against the limits of a challenge, and allows for a slow machine and for early trials.
 //!
-//! For each limited figure, the run estimates the lowest value that an idle machine might have
-//! measured. A missed limit fails the challenge only if that estimate misses the limit, too.
+//! For each limited figure, the run estimates the lowest value that it might have had without
+//! such a disturbance. A missed limit fails the challenge only if that estimate misses the limit, too.
 
 use std::time::Duration;
 
@@ -21,9 +21,19 @@ const RETRY_STALL: Duration = Duration::from_millis(100);
 const SAMPLE_OPERATIONS: usize = 90;
 const SAMPLE_SHARE: f64 = 0.7;
 
-/// The figures that an idle machine might have measured, and the sentence that says so.
+const TRIAL: &str = "gossiper held back repeated messages to look for circling values, which can explain the missed \
+                     limits. To avoid that, let your nodes repeat their values less often.";
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Disturbance {
+    Machine,
+    Trial,
+}
+
+/// The figures that a run without a disturbance might have had, and the sentence that says so.
 #[derive(Debug)]
 pub(super) struct Allowance {
+    disturbance: Disturbance,
     figures: Figures,
     text: String,
 }
@@ -37,7 +47,7 @@ impl Files {
             let passes = |allowance: &&Allowance| {
                 challenge.compare(&allowance.figures, Vec::new()).limits.iter().all(|it| it.passed)
             };
-            if let Some(allowance) = self.allowance.as_ref().filter(passes) {
+            if let Some(allowance) = self.allowances.iter().find(passes) {
                 results.figures.valid = Verdict::Unknown;
                 results.reasons.insert(0, allowance.text.clone());
             } else if let Some(limits) = &self.explanation.limits {
@@ -49,22 +59,64 @@ impl Files {
 
     /// The sentence that [`Self::judge`] has put before the reasons of these results, if any.
     pub(super) fn allowance_text(&self, results: &Results) -> Option<&str> {
-        let allowance =
-            self.allowance.as_ref().filter(|_| results.figures.valid == Verdict::Unknown);
-        allowance.map(|allowance| allowance.text.as_str())
+        self.granted(results).map(|allowance| allowance.text.as_str())
+    }
+
+    fn granted(&self, results: &Results) -> Option<&Allowance> {
+        self.allowances.iter().find(|it| results.reasons.first() == Some(&it.text))
     }
 
     /// Whether these results of the run are undecided because the machine was too slow. Internal.
     #[doc(hidden)]
     pub fn blames_machine(&self, results: &Results) -> bool {
         // Only a valid run has an allowance.
-        self.is_excused || self.allowance_text(results).is_some()
+        self.is_excused
+            || self.granted(results).is_some_and(|it| it.disturbance == Disturbance::Machine)
+    }
+
+    /// Whether these results of the run are undecided because of a trial for circling values. Internal.
+    #[doc(hidden)]
+    pub fn blames_trial(&self, results: &Results) -> bool {
+        self.granted(results).is_some_and(|it| it.disturbance == Disturbance::Trial)
     }
 }
 
 impl Run {
+    /// One allowance for each disturbance of a valid run.
+    pub(super) fn allowances(&self, figures: &Figures, judgement: &Judgement) -> Vec<Allowance> {
+        let machine = self.machine_allowance(figures, judgement);
+        machine.into_iter().chain(self.trial_allowance(figures, judgement)).collect()
+    }
+
+    /// `None` unless the run is valid, and an early trial has held messages. Nodes may need long to catch up after that, so
+    /// only the waits before the first trial count, and the messages of the seconds in which nothing was held.
+    fn trial_allowance(&self, figures: &Figures, judgement: &Judgement) -> Option<Allowance> {
+        let held = self.disturbed().filter(|_| figures.valid == Verdict::Valid)?;
+        let latencies = judgement.values.iter().filter_map(|seen| {
+            let before = held.start - seen.known?.at.min(held.start);
+            Some(seen.stable_latency_ms()?.min(before.as_millis() as u64))
+        });
+        let mut latencies: Vec<u64> = latencies.collect();
+        latencies.sort_unstable();
+
+        let [first, last] = [held.start, held.end].map(|at| (at - Instant::START).as_secs());
+        let seconds = self.machine.sends.seconds.iter().zip(0..);
+        // A trial may also have made the run longer.
+        let planned = self.config.time_limit + self.config.recovery();
+        let counts = |second: u64| second < planned.as_secs() && !(first..=last).contains(&second);
+        let messages: u64 = seconds.filter(|it| counts(it.1)).map(|it| it.0.messages).sum();
+        let operations = self.config.rate_hz * self.config.time_limit.as_secs_f64();
+        let per_op = messages as f64 / operations.max(self.history.operations().len() as f64);
+
+        let mut figures = figures.clone();
+        figures.stable_latency_ms = Quantiles::of_sorted(&latencies);
+        let servers = &mut figures.net.servers;
+        servers.msgs_per_op = servers.msgs_per_op.map(|it| it.min(per_op));
+        Some(Allowance { disturbance: Disturbance::Trial, figures, text: TRIAL.to_owned() })
+    }
+
     /// `None` unless the run is valid, and the machine has stalled.
-    pub(super) fn allowance(&self, figures: &Figures, judgement: &Judgement) -> Option<Allowance> {
+    fn machine_allowance(&self, figures: &Figures, judgement: &Judgement) -> Option<Allowance> {
         let main = self.phases.main.filter(|_| figures.valid == Verdict::Valid)?;
         let stalls = &self.machine.stalls;
         if stalls.of_any(&(main..self.now)).is_zero() {
@@ -86,7 +138,8 @@ impl Run {
         figures.stable_latency_ms = Quantiles::of_sorted(&latencies);
         let servers = &mut figures.net.servers;
         servers.msgs_per_op = servers.msgs_per_op.map(|it| it.min(self.idle_messages_per_op(main)));
-        Some(Allowance { figures, text: self.excuse_text("the missed limits") })
+        let text = self.excuse_text("the missed limits");
+        Some(Allowance { disturbance: Disturbance::Machine, figures, text })
     }
 
     fn idle_messages_per_op(&self, main: Instant) -> f64 {

@@ -191,7 +191,7 @@ pub struct Files {
     pub(super) example: Option<u32>,
     /// Whether a slow machine explains why the run isn't valid.
     pub(super) is_excused: bool,
-    pub(super) allowance: Option<super::limits::Allowance>,
+    pub(super) allowances: Vec<super::limits::Allowance>,
     pub(super) explanation: Explanation,
 }
 

@@ -118,6 +118,9 @@ impl Table {
             Rank::Undecided if self.runs[finding.run].files.blames_machine(results) => {
                 TOO_SLOW.into()
             }
+            Rank::Undecided if self.runs[finding.run].files.blames_trial(results) => {
+                "the search for circling values held messages back".into()
+            }
             Rank::Undecided => "too little happened to tell".into(),
             Rank::Missed(_) => finding.figures(),
             Rank::Passed if runs_of(challenge) == 1 => nodes,

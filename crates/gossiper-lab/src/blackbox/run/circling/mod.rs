@@ -9,7 +9,7 @@
 //!
 //! Only copies that multiply or race can't wait so long, because their backlog would outlast any trial. They get an **early** trial
 //! as soon as they surge, pile up in the network, or keep a node from answering. If an early trial finds no circling, the
-//! recovery starts anew, and the results say that the figures may be distorted.
+//! recovery starts anew, the results say that the figures may be distorted, and a challenge's limits allow for that.
 
 mod epilogue;
 mod suspects;
@@ -218,7 +218,7 @@ impl Run {
     }
 
     /// The time since the start of the main phase in which early trials have held messages.
-    fn disturbed(&self) -> Option<Range<Instant>> {
+    pub(super) fn disturbed(&self) -> Option<Range<Instant>> {
         let Range { start, end } = self.circling.disturbed.clone()?;
         Some(self.since_start(start)..self.since_start(end))
     }

@@ -123,7 +123,9 @@ impl Trial {
         }
         match &mut self.stage {
             Stage::Holding { .. } => return self.on_activity(now),
-            Stage::Released { sends, own, .. } if *sends + 1 < RESUMED * (*own).max(1) => *sends += 1,
+            Stage::Released { sends, own, .. } if *sends + 1 < RESUMED * (*own).max(1) => {
+                *sends += 1
+            }
             Stage::Released { .. } if self.cycles + 1 < CYCLES => {
                 self.cycles += 1;
                 self.stage = Stage::Holding { received: now, active: now };

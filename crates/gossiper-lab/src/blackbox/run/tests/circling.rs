@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 
 use super::*;
+use crate::challenge::Challenge;
 use crate::in_memory::{self, Program};
 use crate::seed::Stream;
 
@@ -40,6 +41,8 @@ struct Design {
     pause_ms: u64,
     /// Whether a node is among its own peers.
     includes_itself: bool,
+    /// Whether a thread repeats only its first job, and sends the others once.
+    repeats_one: bool,
     /// The mistake: a node also forwards each copy at once.
     forwards_copies: bool,
 }
@@ -123,7 +126,7 @@ impl Program for Node {
     }
 
     fn on_wakeup(&mut self, now: Instant, out: &mut Vec<u8>) {
-        let Design { waits, timeout_ms, pause_ms, .. } = self.design;
+        let Design { waits, timeout_ms, pause_ms, repeats_one, .. } = self.design;
         let window = if waits == Waits::InAWindow { 3 } else { 1 };
         for thread in self.threads.values_mut() {
             let expired = thread.open.extract_if(.., |_, deadline| *deadline <= now).count();
@@ -140,6 +143,10 @@ impl Program for Node {
                 let tell =
                     json!({"type": "tell", "message": value + self.offset, "msg_id": self.last_id});
                 print(&self.memory.name, peer, &tell, out);
+                if repeats_one && thread.next_job > 1 {
+                    thread.next_job -= 1;
+                    thread.jobs.remove(thread.next_job);
+                }
                 let timeout_ms = match waits {
                     Waits::Never => continue,
                     Waits::WithBackoff => (timeout_ms / 4) << thread.timeouts.min(2),
@@ -159,6 +166,11 @@ impl Program for Node {
 
 /// The results of a run, and how long its nodes ran after the recovery.
 fn run(config: &RunConfig, design: Design, offset: i64) -> (Results, Duration) {
+    let ((results, _), after_recovery) = run_with_files(config, design, offset);
+    (results, after_recovery)
+}
+
+fn run_with_files(config: &RunConfig, design: Design, offset: i64) -> ((Results, Files), Duration) {
     let start = |_, _| {
         let (memory, threads, last_id) = Default::default();
         Node { design, offset, memory, threads, last_id }
@@ -166,7 +178,7 @@ fn run(config: &RunConfig, design: Design, offset: i64) -> (Results, Duration) {
     let run = Run::new(config.clone(), Box::new(io::sink())).unwrap();
     let hosted = in_memory::play(run, start, &AtomicBool::new(false), &mut |_| {});
     let after_recovery = hosted.ended - hosted.run.phases.last_reads.unwrap_or(hosted.ended);
-    (hosted.run.finish(About::default()).0, after_recovery)
+    (hosted.run.finish(About::default()), after_recovery)
 }
 
 fn small(nodes: usize, mean_ms: u32) -> RunConfig {
@@ -187,6 +199,7 @@ const LOOP: Design = Design {
     timeout_ms: 5000,
     pause_ms: 300,
     includes_itself: false,
+    repeats_one: false,
     forwards_copies: false,
 };
 
@@ -209,7 +222,7 @@ fn a_sound_node_has_the_same_results_whether_or_not_its_values_are_readable() {
             timeout_ms: pick(random, [1000, 2000, 4000]),
             pause_ms: pick(random, [200, 300, 600]),
             includes_itself: pick(random, [false, false, true]),
-            forwards_copies: false,
+            ..LOOP
         };
         let nodes = pick(random, [2, 3, 4]);
         let faults = plan(nodes, pick(random, ["[]", "[]", cut]));
@@ -241,6 +254,26 @@ fn a_sound_node_that_surges_gets_its_whole_recovery_and_a_word_about_its_figures
         let released_s: f64 = word.unwrap().split(' ').nth(4).unwrap().parse().unwrap();
         let recovery_ms = results.phases_ms.last_reads.unwrap() - 1000.0 * released_s;
         assert!(recovery_ms >= 950.0, "{word:?}: {:?}", results.phases_ms);
+    }
+}
+
+#[test]
+fn a_limit_fails_only_if_it_is_missed_without_the_early_trial() {
+    use Verdict::{Invalid, Unknown, Valid};
+    let design = Design { pause_ms: 4, repeats_one: true, ..LOOP };
+    // With few operations, the repeats alone are too many messages.
+    for (rate_hz, expected) in [(150.0, [Unknown, Valid]), (5.0, [Invalid, Invalid])] {
+        let (time_limit, quiet) = (Duration::from_secs(4), Some(Duration::from_secs(1)));
+        let config = RunConfig { rate_hz, time_limit, quiet, ..small(2, 0) };
+        let verdicts = [0, HIDDEN].map(|offset| {
+            let ((mut results, files), _) = run_with_files(&config, design, offset);
+            files.judge(&mut results, Challenge::EfficientII, Vec::new());
+            let valid = results.figures.valid;
+            assert_eq!(files.blames_trial(&results), valid == Unknown, "{:#?}", results.reasons);
+            assert!(!files.blames_machine(&results));
+            results.challenge.unwrap().verdict(valid).unwrap()
+        });
+        assert_eq!(verdicts, expected, "{rate_hz} operations per second");
     }
 }
 
