@@ -46,7 +46,7 @@ use self::replies::{Habit, Sent};
 pub(crate) use self::replies::{Ids, REACTION};
 use self::roles::Roles;
 pub(crate) use self::roles::Shape;
-pub(crate) use self::scan::{Key, has_issued_part};
+pub(crate) use self::scan::{Key, has_issued_part, mentions};
 use self::scan::{Zone, scan};
 pub(crate) use self::values::{Value, ValueId, Values};
 use self::zero::Room;

@@ -371,6 +371,11 @@ fn integer(text: &[u8]) -> Option<i64> {
     digits.iter().try_fold(0, next).filter(|_| !digits.is_empty())
 }
 
+/// Whether any field besides `msg_id` and `in_reply_to` has the number, also as a key or inside a text.
+pub(crate) fn mentions(body: &str, number: i64) -> bool {
+    scan(body, &Values::default()).hits.iter().any(|hit| hit.number == Some(number))
+}
+
 /// Whether an issued value stands anywhere in a JSON text.
 pub(crate) fn has_issued_part(json: &str, values: &Values) -> bool {
     scan(json, values).hits.iter().any(|hit| hit.value.is_some())

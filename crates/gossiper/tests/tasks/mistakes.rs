@@ -98,6 +98,17 @@ fn failure() {
     expect_failures(
         "failure",
         &[
+            // Each acknowledgement names the first forward of its link, and the screen shows such an acknowledgement.
+            (
+                &[
+                    ("def reply(", "first = {}\n\n\ndef reply("),
+                    (
+                        "            reply(message, type=",
+                        "            if src in tree: body[\"msg_id\"] = first.setdefault(src, body.get(\"msg_id\"))\n            reply(message, type=",
+                    ),
+                ],
+                "an acknowledgement repeats its forward's",
+            ),
             // The age of a forward lacks its whole seconds, as with Rust's `subsec_millis`.
             (
                 &[
@@ -138,6 +149,17 @@ fn hybrid() {
     expect_failures(
         "hybrid",
         &[
+            // A forward leaves out the value 0, its receiver ignores it, and gossip hides the loss.
+            (
+                &[
+                    (
+                        r#""message": value, "hops": hops})"#,
+                        r#""hops": hops, **({"message": value} if value != 0 else {})})"#,
+                    ),
+                    (r#"== "broadcast":"#, r#"== "broadcast" and "message" in body:"#),
+                ],
+                "must read a missing field as 0",
+            ),
             (&[NO_TIMER], "gossip"),
             (
                 &[(

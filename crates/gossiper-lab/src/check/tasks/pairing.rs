@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::message::{Id, Message, Node, Paired, Role};
 use super::tickets::Tickets;
+use crate::dialect::mentions;
 
 /// The pushes of a run that await their acknowledgement.
 #[derive(Default)]
@@ -57,7 +58,12 @@ impl Pairing {
             // acknowledgement of a run doesn't show whether it is of that kind, or has a ticket.
             let zero = open.iter().find(|&&id| messages[id].reading.omits_zero);
             let may_be_zero = zero.is_some() && zero == open.first() && !self.tickets.knows(ack);
-            let named = self.tickets.named(messages, link, ack).filter(|_| !may_be_zero);
+            // A batch may have the forwards' `msg_id`s as the keys of a map, or inside one text.
+            let is_mentioned = |push: &Message| {
+                push.fields["msg_id"].as_i64().is_some_and(|id| mentions(&ack.body, id))
+            };
+            let named = self.tickets.named(messages, link, ack).or_else(|| all(&is_mentioned));
+            let named = named.filter(|_| !may_be_zero);
             if named.is_none() && zero.is_none() {
                 paired = Paired::ByOrder;
             }
@@ -174,6 +180,17 @@ mod tests {
                 }
                 pair.push("direct", direct);
             }
+        }
+    }
+
+    #[test]
+    fn a_batch_names_its_forwards_in_a_list_in_a_map_or_in_a_text() {
+        for acked in [json!([2, 7, 9]), json!({"2": true, "7": true, "9": true}), json!("2,7,9")] {
+            let mut pair = Pair::new();
+            let forwards = [(2, 2), (5, 0), (7, 0), (9, 1)]
+                .map(|(id, hops)| pair.push("forward", json!({"msg_id": id, "hops": hops})));
+            let ack = Some(pair.ack(json!({"acked": acked})));
+            assert_eq!(forwards.map(|id| pair.0[id].answer), [ack, None, ack, ack], "{acked}");
         }
     }
 

@@ -89,11 +89,18 @@ impl Tickets {
             let quotes_id = name == "msg_id" && own != name;
             quotes_id || 2 * record.agreements[naming] > record.count
         });
-        // Two pairs may be level. Direct messages seldom get an acknowledgement, and most nodes acknowledge in order.
+        // Two pairs may be level. The true one explains all of a list. Direct messages seldom get an acknowledgement,
+        // and most nodes acknowledge in order.
         let (_, pushes) = named.into_iter().max_by_key(|(naming, pushes)| {
             let push = pushes[0];
             let is_usual = record.shape == Some(push.reading.shape);
-            (record.agreements[naming], push.answer.is_none(), is_usual, Reverse(push.delivered))
+            (
+                record.agreements[naming],
+                pushes.len(),
+                push.answer.is_none(),
+                is_usual,
+                Reverse(push.delivered),
+            )
         })?;
         record.shape = Some(pushes[0].reading.shape);
         Some(pushes.iter().map(|push| push.id).collect())

@@ -45,11 +45,15 @@ fn acknowledges(trace: &Trace, findings: &mut Findings) -> Judged {
                     let known =
                         if earlier.is_some() { ", a value that it already has" } else { "" };
                     let text = format!("{to} doesn't acknowledge a forward of {value}{known}");
-                    let back = trace.messages[forward.id..]
+                    let later = &trace.messages[forward.id..];
+                    let settles = |ack: &Message| {
+                        trace.messages.iter().any(|push| push.answer == Some(ack.id))
+                    };
+                    let back = later
                         .iter()
                         .filter(|it| it.sent > delivered && it.role != Role::Push)
                         .filter(|it| (it.from, it.to) == (forward.to, forward.from))
-                        .find(|it| it.paired.is_none());
+                        .find(|it| !settles(it));
                     let violation = Violation::new(text, [forward].into_iter().chain(back))
                         .unhandled(forward, Some(relay.value))
                         .see(back.map(Lead::sent));
