@@ -149,7 +149,14 @@ fn hybrid() {
     expect_failures(
         "hybrid",
         &[
-            // A forward leaves out the value 0, its receiver ignores it, and gossip hides the loss.
+            // Gossip would hide that a receiver ignores a forward of 0, or a forward that leaves 0 out.
+            (
+                &[(
+                    r#"== "broadcast":"#,
+                    r#"== "broadcast" and (body["message"] or src not in peers):"#,
+                )],
+                "was sent 0 in a",
+            ),
             (
                 &[
                     (

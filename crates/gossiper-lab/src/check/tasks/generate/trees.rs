@@ -182,12 +182,17 @@ impl Generator {
             self.add(cluster, steps);
         }
 
-        // A node has many neighbors, or none.
+        // A node has many neighbors, or none. In the end, no gossip can hide that a receiver ignores a forward of 0.
         for size in [13, 1] {
             let (mut cluster, nodes) = self.tree(size, Growth::Star);
             let origins = [nodes[0], nodes[size - 1], nodes[size / 2]];
             cluster.running.retain(|node| origins.contains(node) || *node == nodes[1]);
-            let steps = vec![self.broadcast(&origins, 3, Pace::OneByOne), pause(4)];
+            let steps = vec![
+                self.broadcast(&origins, 3, Pace::OneByOne),
+                pause(4),
+                Step::Network(Faults { loses_gossip: true, ..Faults::default() }),
+                zero(nodes[0]),
+            ];
             self.add(cluster, steps);
         }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::rule::{Findings, Judged, Need, Rule};
-use crate::check::tasks::message::{Message, Node, Role, Value};
-use crate::check::tasks::trace::{Known, Trace};
+use crate::check::tasks::message::{Message, Role, Value};
+use crate::check::tasks::trace::Trace;
 use crate::check::tasks::violation::{Lead, Violation};
 use crate::task::Task;
 
@@ -95,14 +95,6 @@ fn stores(trace: &Trace, findings: &mut Findings) -> Judged {
                     read.and_then(|it| displacing(trace, it, value)).into_iter().chain(read),
                 ));
             }
-            if let Some((offer, read)) = ignored_zero(trace, node, value, known) {
-                let text = format!(
-                    "{node} was sent 0 in a `{}`, but `read` lists it only after another message has brought it",
-                    offer.kind()
-                );
-                let leads = [Lead::Handled(offer.id), Lead::sent(offer)];
-                return Err(Violation::new(text, [offer, read]).see(leads).note(OMITTED_ZERO));
-            }
         } else if let Some(offer) = trace.all(&known.arrivals).find(|it| is_offer(trace, it)) {
             // No `read` has followed the value yet. Asking now would end a silence that tests a timer.
             if trace.barrier_after(offer.arrived(), 1).is_none() {
@@ -126,22 +118,6 @@ fn stores(trace: &Trace, findings: &mut Findings) -> Judged {
         }
     }
     Ok(())
-}
-
-/// A push that has left out the value 0, and a later `read` without 0, if only another message has made the node list 0.
-/// Otherwise, gossip would hide that the receiver ignores such a push.
-fn ignored_zero<'a>(
-    trace: &'a Trace,
-    node: Node,
-    value: Value,
-    known: &'a Known,
-) -> Option<(&'a Message, &'a Message)> {
-    let is_omitting = |it: &&Message| value == 0 && it.reading.omits_zero && is_offer(trace, it);
-    let offer = trace.all(&known.arrivals).find(is_omitting)?;
-    let explicit = trace.all(&known.arrivals).find(|it| !it.reading.omits_zero)?;
-    let handled = trace.barrier_after(offer.arrived(), 1)?;
-    let read = trace.all(&trace.logs[&node].reads).find(|it| it.sent > handled)?;
-    (!read.has(value) && explicit.arrived() > read.sent).then_some((offer, read))
 }
 
 /// The input after which a `read` has lost or invented a value. The barrier before has found no change, so
