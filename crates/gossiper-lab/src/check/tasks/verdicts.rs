@@ -55,7 +55,8 @@ impl Verdicts {
                 return doubt(&evidence, rule, first.is_some())
                     .map_or(Outcome::Pass { took }, Outcome::not_reached);
             };
-            let (mut run, is_first) = (Rc::clone(run), first == Some(rule));
+            let found = run;
+            let (mut run, is_first) = (Rc::clone(found), first == Some(rule));
             if is_first && search.shrinks && !run.breaches[&rule].violation.ends_search {
                 (search.listener)(News::Phase(Phase::Shrinking));
                 let say = |what: &str| {
@@ -71,6 +72,8 @@ impl Verdicts {
             }
             let may_retry = is_first && search.shrinks;
             let limit = may_retry.then(|| replay::sufficient_limit(subject, &run, rule)).flatten();
+            // Shrinking may have removed the fault that makes any limit too short, such as the loss of all gossip.
+            let limit = limit.and_then(|_| replay::sufficient_limit(subject, found, rule));
             let run = observed.map_or(run, Rc::new);
             let folder = search.folder.filter(|_| is_first && !subject.is_halted());
             Outcome::Fail(Box::new(failure(subject, rule, &run, *seed, folder, limit)))
