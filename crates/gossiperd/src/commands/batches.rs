@@ -87,10 +87,12 @@ impl<'a> Job<'a> {
         mut on_stored: impl FnMut(&[Written]),
     ) -> Result<Vec<Written>, Failure> {
         let (total, Self { place, advice, .. }) = (writes.len(), self);
+        // A key costs the nodes a third more CPU time.
+        let needs_key = self.skips_conflicts || self.node.has_several_nodes();
         let mut run = Run {
             job: self,
             queue: Queue::new(writes),
-            request_key: idempotency_key()?,
+            request_key: needs_key.then(idempotency_key).transpose()?,
             is_in_doubt: false,
             can_reach: total <= 1 || self.can_reach().await,
             risk: self.risk,
@@ -117,6 +119,18 @@ impl<'a> Job<'a> {
         Ok(run.written)
     }
 
+    /// A proxy that hangs up on large bodies looks like an outage. So this sends bodies of spaces, which a node refuses. If
+    /// only the body of this size gets no answer, no node has got the batch either, and its changes may be sent again.
+    async fn is_too_large(&self, bytes: usize) -> bool {
+        let fails = async |bytes| {
+            let path = ["v1", "topics", self.topic, "keys"];
+            let Ok(request) = self.node.request(Method::POST, &path) else { return true };
+            let answer = self.node.call_harmless::<Batch>(request.body(vec![b' '; bytes])).await;
+            answer.is_err_and(|error| may_pass(&error))
+        };
+        !fails(1).await && fails(bytes).await && !fails(1).await
+    }
+
     /// Whether enough nodes and zones are up for the job's reach. If the node doesn't tell, the first write will.
     async fn can_reach(&self) -> bool {
         let ReachArgs { nodes, zones } = self.reach;
@@ -138,7 +152,7 @@ struct Run<'a> {
     queue: Queue<'a>,
     /// The idempotency key. A node compares it for each of the topic's keys separately, so it fits any division of the
     /// changes. It also tells the stored part of a batch with a conflict from the changes of others.
-    request_key: String,
+    request_key: Option<String>,
     /// A batch has failed after a node may have stored it.
     is_in_doubt: bool,
     /// See [`Job::can_reach`].
@@ -221,10 +235,8 @@ impl<'a> Run<'a> {
                 self.queue.limit_bytes(bytes / 2);
             }
             _ if self.may_skip(&error) => self.queue.on_conflict(count),
-            // A proxy that hangs up on large bodies looks like an outage. If a single change gets through, it was none.
-            _ if may_pass(&error) && self.may_divide() => {
+            _ if may_pass(&error) && self.may_divide() && self.job.is_too_large(bytes).await => {
                 self.queue.limit_bytes(bytes / 2);
-                self.queue.try_one_change();
             }
             _ => return Err(error),
         }
@@ -257,9 +269,8 @@ impl<'a> Run<'a> {
             node.request(Method::PUT, &["v1", "topics", topic, "keys", write.key]).is_ok();
         let answer = if fits_url {
             // A given key rules out the nodes of version 0.4, so only the writes that need it get it.
-            let needs_key =
-                self.is_in_doubt || (self.job.skips_conflicts && write.condition.is_some());
-            let idempotency_key = needs_key.then_some(&*self.request_key);
+            let needs_key = self.is_in_doubt || write.condition.is_some();
+            let idempotency_key = self.request_key.as_deref().filter(|_| needs_key);
             Batch::from(&Write { idempotency_key, ..write }.send(node).await?)
         } else {
             self.post(1, line(&write, write.lifetime)).await?
@@ -278,8 +289,8 @@ impl<'a> Run<'a> {
             .query(&Publishing { timeout, ..gossiperd_api::Reach::from(reach).query()? })
             .header(CONTENT_TYPE, "application/x-ndjson")
             .body(body);
-        if node.has_several_nodes() || self.may_divide() {
-            request = request.header("idempotency-key", &self.request_key);
+        if let Some(key) = &self.request_key {
+            request = request.header("idempotency-key", key);
         }
         let answer: Batch = node.call(request).await?;
         if answer.ids.len() != count {

@@ -334,7 +334,7 @@ fn a_job_that_is_cut_short_says_how_far_it_has_come_and_can_run_again() {
         assert_eq!(output.status.signal(), Some(signal.as_raw()), "{output:?}");
         check(stderr(&output), "interrupted", known);
     }
-    let (known, url) = (ids(&node).len(), at_second_batch(&node.api, |_| Reaction::Refuse(403)));
+    let (known, url) = (ids(&node).len(), at_second_batch(&node.api, |_| Reaction::HangUp));
     check(&error_of(&[&import[..], &[&url]].concat()), "error: stopped", known);
     stdout(&[&import[..], &[&node.api.url()]].concat(), "");
     assert_eq!(ids(&node).len(), 200);
