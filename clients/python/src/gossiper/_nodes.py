@@ -523,12 +523,14 @@ def _fits(request: Request, response: httpx.Response) -> bool:
     kind = response.headers.get("content-type", "")
     if not (response.is_success and kind.startswith(request.expects)):
         return False
-    has_length = "content-length" in response.headers
-    if not request.answer_has or (has_length and features_of(response)):
+    is_node = bool(features_of(response))
+    if not request.answer_has or (is_node and "content-length" in response.headers):
         return True
     try:
         answer = response.json()
     except ValueError:
         # If a proxy ends a body by closing the connection, only the syntax shows that it is cut.
-        raise UnavailableError("the answer has broken off, or isn't valid JSON") from None
-    return isinstance(answer, dict) and request.answer_has in answer
+        if is_node:
+            raise UnavailableError("the answer has broken off") from None
+        return False
+    return is_node or (isinstance(answer, dict) and request.answer_has in answer)
