@@ -104,6 +104,7 @@ impl<'a> Job<'a> {
             run.queue.try_one_change();
         }
         let extent = |done| format!("in {place} after at least {done} of {total} changes");
+        let mut last_origin = None;
         while !run.queue.is_empty() {
             let (done, known) = (run.done(), run.written.len());
             if_interrupted(format!("interrupted {}\n{advice}", extent(done)));
@@ -111,12 +112,27 @@ impl<'a> Job<'a> {
             let outcome = run.send_next().await;
             if run.written.len() > known {
                 on_stored(&run.written[known..]);
+                let origin = self.node.origin();
+                if let Some(left) = last_origin.replace(origin.clone()).filter(|it| *it != origin) {
+                    self.warn_of_failover(&left);
+                }
             }
             outcome
                 .map_err(|error| format!("stopped {}: {error}\n{advice}", extent(run.done())))?;
         }
         if_interrupted(format!("interrupted after all {total} changes in {place} were stored"));
         Ok(run.written)
+    }
+
+    /// Without a reach, only the node that the job has left may have its earlier changes.
+    fn warn_of_failover(&self, left: &str) {
+        let ReachArgs { nodes, zones } = self.reach;
+        if nodes.max(zones.map(usize::from)).is_none_or(|wanted| wanted < 2) {
+            self.progress.note(&format!(
+                "warning: the command has left {left}, which may not have passed on its last changes. They arrive when \
+                 that node is back. If it stays down, run the command again with --reach 2"
+            ));
+        }
     }
 
     /// A proxy that hangs up on large bodies looks like an outage. So this sends bodies of spaces, which a node refuses. If

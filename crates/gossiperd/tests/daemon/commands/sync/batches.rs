@@ -266,6 +266,7 @@ fn each_job_loses_nothing_when_its_node_is_killed() {
     let victim = Arc::new(Mutex::new(nodes.remove(0)));
     let api = victim.lock().unwrap().api.clone();
     let keys = numbered("k", 150);
+    let has_warned = std::cell::Cell::new(false);
     let survive = |command: &str, input: &str, expected: &str| {
         wait_until("the first node is current, so that commands prefer it", || {
             let head = String::from_iter(api.raw("HEAD /v1/members HTTP/1.0\r\n\r\n"));
@@ -281,7 +282,10 @@ fn each_job_loses_nothing_when_its_node_is_killed() {
             Reaction::HangUp
         });
         // On a busy machine, a second node can miss the five seconds of `--reach 2`.
-        ok(&format!("{command} --reach 1"), &format!("{first},{}", nodes[0].api.url()), input);
+        let urls = format!("{first},{}", at_second_batch(&nodes[0].api, |_| Reaction::Forward));
+        let (_, notes) = ok(&format!("{command} --reach 1"), &urls, input);
+        // A busy machine can make the command leave the node before its first batch is stored.
+        has_warned.set(has_warned.get() || notes.contains(&format!("has left {first},")));
         let mut victim = victim.lock().unwrap();
         victim.start();
         nodes.iter().for_each(|node| node.api.wait_for_members(3));
@@ -296,6 +300,7 @@ fn each_job_loses_nothing_when_its_node_is_killed() {
     survive("republish t", "", &file(&keys, "1"));
     assert!(are_all_new(&before, &ids(&nodes[0])));
     survive("remove t --prefix k", "", "");
+    assert!(has_warned.get());
 }
 
 /// A proxy that never answers the second batch, and the news that this batch has arrived.
