@@ -1,6 +1,7 @@
 """Crosses each row of `clients/request-cases.txt` with each operation, in all three clients."""
 
 import re
+import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
@@ -26,6 +27,8 @@ OPERATIONS = {
 # with a longer timeout. A client that breaks the contract fails with each.
 TIMED, TIMEOUTS = r"silent|stalls|freezes|trickles|slowly|hangs", (2, 6, 18)
 NO_TIMEOUT = 120
+# No case may wait for more timeouts than this, although a large write has time for 31.
+TIMEOUTS_MAX = 12
 DOUBT = "may still take effect"
 
 
@@ -83,13 +86,14 @@ def check(client, node, case, timeout):
     def is_target(line):
         return bool(re.match(pattern, line))
 
-    once = case.setup == "once"
+    once, began = case.setup == "once", time.monotonic()
     with (
         Scripted(node, is_target, case.failure, timeout, once) as first,
         Scripted(node, is_target) as second,
     ):
         urls = [first.url, second.url] if case.setup == "two" else [first.url]
         ok, text = client(Job(case.operation, urls, topic, timeout, NO_TIMEOUT if once else 0))
+    assert time.monotonic() - began < TIMEOUTS_MAX * timeout, "it has waited too long"
     assert ok == (case.expected in ("next", "same")), f"{ok=}: {text}"
     if ok and column == "read":
         assert "old" in text

@@ -1,5 +1,6 @@
 // Tells a slow link or a busy node from a frozen node, during one attempt.
 
+import { concat } from "./encoding.js";
 import { TIMER_MAX, onAbort } from "./signals.js";
 
 // The limits are those of the command.
@@ -71,13 +72,7 @@ export class Vigil {
       this.#hear();
       chunks.push(next.value);
     }
-    const bytes = new Uint8Array(chunks.reduce((sum, chunk) => sum + chunk.length, 0));
-    let offset = 0;
-    for (const chunk of chunks) {
-      bytes.set(chunk, offset);
-      offset += chunk.length;
-    }
-    return bytes;
+    return concat(chunks);
   }
 
   #hear() {
