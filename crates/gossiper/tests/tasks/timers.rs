@@ -53,8 +53,11 @@ fn a_fast_timer_does_not_excuse_a_check_acks_that_always_reports_nothing() {
 fn expect_silence(python: &str, file: &str, changes: Changes<'_>, task: &str, words: &[&str]) {
     let args = [words, &["--task", task, "--virtual", "--fail-fast"]].concat();
     let (code, text) = check(python, file, changes, &args);
-    let says = "for more than 10s while no message arrives";
-    assert!(code == Some(1) && text.contains(says), "{task}, {changes:?}: {text}");
+    let says = ["for more than 10s", "got no input, not even a `read`"];
+    assert!(
+        code == Some(1) && says.iter().all(|it| text.contains(it)),
+        "{task}, {changes:?}: {text}"
+    );
     let (_, period) = text.split_once("From ").expect(&text);
     let [from, to] =
         [0, 2].map(|word| period.split(' ').nth(word).unwrap().parse::<u32>().unwrap());

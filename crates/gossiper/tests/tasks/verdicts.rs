@@ -45,7 +45,8 @@ fn concurrent_handlers_are_a_warning_unless_they_lose_or_spoil_a_reply() {
     let start = |daemon: &str| {
         format!(
             "t = threading.Timer(0.3 * (message['body']['type'] == 'broadcast') + 0.1 * (message['body']['type'] != 'init'), \
-             handle, [message['src'], message['body']]); t.daemon = {daemon}; t.start()"
+             lambda it=message: (lock.acquire(), handle(it['src'], it['body']), lock.release())); \
+             t.daemon = {daemon}; t.start()"
         )
     };
     let (waits, leaves) = (start("False"), start("True"));

@@ -300,6 +300,8 @@ fn each_job_loses_nothing_when_its_node_is_killed() {
     survive("republish t", "", &file(&keys, "1"));
     assert!(are_all_new(&before, &ids(&nodes[0])));
     survive("remove t --prefix k", "", "");
+    // The proxies' threads never end, so nothing would drop the node.
+    victim.lock().unwrap().kill();
     assert!(has_warned.get());
 }
 
