@@ -45,7 +45,7 @@ export class Cache {
   /** @type {Slicer | undefined} */
   #slicer;
   /**
-   * What this cache has read or written last. While the file has the same head, and so the same
+   * The state that this cache last read or wrote. While the file has the same head, and so the same
    * checksum, a save needn't decode the file.
    * @type {{ head: string, memory: Memory } | undefined}
    */

@@ -1,4 +1,4 @@
-//! What is true of a node between any two inputs, whatever its peers have sent.
+//! The invariants that a node keeps between any two inputs, whatever its peers have sent.
 //!
 //! Each part of the node asserts its own invariants beside its fields. This file calls those checks,
 //! and asserts that the parts agree with each other.

@@ -1,4 +1,4 @@
-//! What the backplane counts. The HTTP server holds these figures, so that its metrics exist without `--redis`, too.
+//! The backplane's counters. The HTTP server holds these figures, so that its metrics exist without `--redis`, too.
 
 use std::sync::atomic::AtomicU64;
 

@@ -1,4 +1,4 @@
-//! What a host that keeps the payloads can ask and tell its node, to repair a damaged disk.
+//! A host that keeps the payloads repairs a damaged disk through its node.
 
 use gossiper_core::{
     Config, Frame, Input, NodeId, Outbox, Output, Payload, Refusal, Rumor, RumorId, Strategy,
@@ -32,7 +32,7 @@ fn brings(sequence: u64) -> Frame {
     Frame { rumors, ..Frame::default() }
 }
 
-/// The rumors that a peer without any gets, and those that it is told to give up.
+/// The rumors that a peer without any gets, and those that it must give up.
 fn offer(bench: &mut Bench) -> (Vec<u64>, Vec<StreamDigest>) {
     let digest = Frame { streams: Some(Vec::new()), ..Frame::default() };
     let (_, answer) = frames(bench.receive(1, framed(digest))).remove(0);

@@ -1,4 +1,4 @@
-//! What a node tells its host about the way that a value has taken.
+//! A node reports the route of each value to its host.
 
 use std::time::Duration;
 

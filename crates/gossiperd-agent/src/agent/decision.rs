@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use gossiperd_api::rollout::stage::Rejection;
 
-/// What this machine knows about the topic's revision from its own past.
+/// This machine's own history with the topic's revision.
 ///
 /// A revision begins as a `Candidate`. It becomes `Current` if the check passes, and `Rejected` if the check fails and
 /// has no retries left. It goes from `Current` to `RolledBack` if the reload or `--health` fails during its soak. A
@@ -56,7 +56,7 @@ pub(super) struct Situation<'a> {
     pub(super) now: Duration,
 }
 
-/// What a round does with the topic's revision. If several reasons speak against it, the first one here counts.
+/// A round's decision about the topic's revision. If several reasons speak against the revision, the first one here counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Decision<'a> {
     /// There is nothing to apply.

@@ -1,4 +1,4 @@
-//! What a URL has answered, and whether that is a node's answer.
+//! The answer at one URL, and whether it comes from a node.
 
 use gossiperd_api::ErrorBody;
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};

@@ -33,7 +33,7 @@ const BYTES_PER_REACH_TIME: usize = 32 << 10;
 /// A node also gives a request's body this long to arrive.
 const REACH_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// What a command's writes have in common, and what its user is told about them.
+/// The settings that a command's writes share, and the sentences for its user.
 pub(super) struct Job<'a> {
     pub(super) node: &'a Remote,
     pub(super) topic: &'a str,
@@ -87,7 +87,7 @@ impl<'a> Job<'a> {
         mut on_stored: impl FnMut(&[Written]),
     ) -> Result<Vec<Written>, Failure> {
         let (total, Self { place, advice, .. }) = (writes.len(), self);
-        // A key costs the nodes a third more CPU time.
+        // An idempotency key costs the nodes a third more CPU time, so only conflicts and failover get one.
         let needs_key = self.skips_conflicts || self.node.has_several_nodes();
         let mut run = Run {
             job: self,

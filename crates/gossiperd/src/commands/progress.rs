@@ -16,7 +16,7 @@ use crate::Failure;
 /// Work that ends sooner shows no bar. After that, the bar's clock is redrawn this often.
 const TICK: Duration = Duration::from_millis(500);
 
-/// What the thread that handles signals needs to know.
+/// The state that the thread for signals reads.
 struct Farewell {
     words: String,
     /// The newest bar, which must leave the screen first.

@@ -108,7 +108,7 @@ impl Run {
     }
 
     /// Whether the silent nodes don't hang, but are busy with a flood: each has answered its peers more often during its
-    /// silence than a flood over all links would ask of it. A node that hangs may still send on a timer, but answers nobody.
+    /// silence than a flood over all links would ask of it. A node that hangs may still send on a timer, but answers no request.
     pub(super) fn is_storm(&self, evidence: &Evidence<'_>) -> bool {
         let needed = (evidence.spreads.len() * self.config.nodes.len()) as u64;
         !evidence.hanging.is_empty()

@@ -33,7 +33,7 @@ struct Record {
     shape: Option<Shape>,
 }
 
-/// What one run has shown about a program's tickets.
+/// The evidence of one run about a program's tickets.
 #[derive(Default)]
 pub(super) struct Tickets {
     links: BTreeMap<(Node, Node), Arrivals>,

@@ -83,7 +83,7 @@ pub(super) fn short_lived_max(max: u64, long: u64) -> u64 {
     max.saturating_sub(long).max(max / SHORT_LIVED_PARTS)
 }
 
-/// What happens to the oldest message of a topic that exceeds the fair size.
+/// The decision about the oldest message of a topic that exceeds the fair size.
 enum Decision {
     /// The topic has the fair size even without this message, so the message goes.
     Evict,

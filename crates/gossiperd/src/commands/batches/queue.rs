@@ -14,7 +14,7 @@ const PART_BYTES_MAX: usize = 512 << 10;
 /// Single writes that are in flight together share a sync of the node's disk.
 const SINGLES_AT_ONCE: usize = 16;
 
-/// What to send next. The part after it must wait for its answers.
+/// The next requests of a job. The following part must wait for their answers.
 pub(super) enum Part<'a> {
     /// The first `count` changes. They stay in the queue until [`Queue::on_batch_stored`].
     Batch { count: usize, body: Vec<u8> },

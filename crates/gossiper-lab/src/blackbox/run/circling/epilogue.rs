@@ -15,7 +15,7 @@ use crate::run::phases::LAST_PHASE_MAX;
 use crate::run::{Order, Phase, Run};
 use crate::testbed::{Cause, Content, Event, MessageEvent, Transition};
 
-/// An epilogue that has begun. For the host, it is a part of [`Phase::Final`].
+/// A running epilogue. For the host, it is a part of [`Phase::Final`].
 #[derive(Debug)]
 pub(in crate::blackbox::run) struct Epilogue {
     pub(super) now: Instant,

@@ -9,7 +9,7 @@
 //!
 //! Only copies that multiply or race can't wait so long, because their backlog would outlast any trial. They get an **early** trial
 //! as soon as they surge, pile up in the network, or keep a node from answering. If an early trial finds no circling, the
-//! recovery starts anew, the results say that the figures may be distorted, and a challenge's limits allow for that.
+//! recovery starts again, the results say that the figures may be distorted, and a challenge's limits allow for that.
 
 mod epilogue;
 mod suspects;

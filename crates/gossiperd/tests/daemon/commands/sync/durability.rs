@@ -1,4 +1,4 @@
-//! What an agent leaves to a power failure. strace shows the order of its writes, renames, and syncs on a real disk.
+//! An agent's files survive a power failure. strace shows the order of the agent's writes, renames, and syncs on a real disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
