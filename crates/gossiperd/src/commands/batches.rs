@@ -124,10 +124,14 @@ impl<'a> Job<'a> {
         Ok(run.written)
     }
 
+    /// The fewest nodes that can satisfy the job's reach, if it has one.
+    fn nodes_wanted(&self) -> Option<usize> {
+        self.reach.nodes.max(self.reach.zones.map(usize::from))
+    }
+
     /// Without a reach, only the node that the job has left may have its earlier changes.
     fn warn_of_failover(&self, left: &str) {
-        let ReachArgs { nodes, zones } = self.reach;
-        if nodes.max(zones.map(usize::from)).is_none_or(|wanted| wanted < 2) {
+        if self.nodes_wanted().is_none_or(|wanted| wanted < 2) {
             self.progress.note(&format!(
                 "warning: the command has left {left}, which may not have passed on its last changes. They arrive when \
                  that node is back. If it stays down, run the command again with --reach 2"
@@ -191,8 +195,7 @@ impl<'a> Run<'a> {
     /// How long the node may wait for other nodes to store a batch, if its default is too short. Waiting longer is
     /// useless while too few members are up.
     fn reach_time(&self, bytes: usize) -> Option<Duration> {
-        let Job { node, reach, .. } = self.job;
-        let wanted = reach.nodes.max(reach.zones.map(usize::from))?;
+        let (node, wanted) = (self.job.node, self.job.nodes_wanted()?);
         let are_up =
             self.can_reach && node.status().is_none_or(|it| it.members_up >= wanted as u64);
         let parts = (bytes / BYTES_PER_REACH_TIME) as u32;
