@@ -265,6 +265,11 @@ impl Links {
         self.state().links.outdated(format)
     }
 
+    /// Whether a member is this node, or a connected peer that reads packets in this format.
+    pub(crate) fn can_ask(&self, member: NodeId, format: u64) -> bool {
+        self.state().links.can_ask(member, format)
+    }
+
     /// The name of the member that has or had this number, even if it has left.
     pub(crate) fn name_of(&self, number: NodeId) -> Arc<str> {
         match self.state().links.members().name_of(number) {

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use gossiper_core::NodeId;
 use gossiper_member::cluster::members::Members;
-use gossiper_member::node::Input;
-use tokio::sync::mpsc;
+use gossiper_member::format::record::AUDITS;
+use gossiper_member::node::{AUDITED_MAX, Input};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::run::Command;
@@ -51,6 +52,62 @@ impl Gossiper {
         zones: usize,
         time: Duration,
     ) -> ZoneReach {
+        let at = self.wait_for_holders(id, count, zones, time).await;
+        self.0.links.with_members(|members| reach_of(members, &at))
+    }
+
+    /// Like [`reach_zones`](Self::reach_zones) for many messages, with one question for each member instead of one for each
+    /// message. It waits for the newest message, and then asks the members that have it whether they lack any other.
+    ///
+    /// Returns `None` if one of them does, can't be asked, or hasn't answered in time. The messages may still be on enough
+    /// members then, so the caller must ask about each.
+    #[doc(hidden)]
+    pub async fn common_reach(
+        &self,
+        ids: &[MessageId],
+        count: usize,
+        zones: usize,
+        time: Duration,
+    ) -> Option<ZoneReach> {
+        let asking = async {
+            let at = self.wait_for_holders(*ids.iter().max()?, count, zones, time).await;
+            for &holder in &at {
+                if !self.has_all(holder, ids).await {
+                    return None;
+                }
+            }
+            Some(self.0.links.with_members(|members| reach_of(members, &at)))
+        };
+        let reach = timeout(time, asking).await.ok()??;
+        (reach.at.len() >= count && reach.zones.len() >= zones).then_some(reach)
+    }
+
+    /// Whether this node or a peer confirms that all of these messages are on its disk.
+    async fn has_all(&self, member: NodeId, ids: &[MessageId]) -> bool {
+        if !self.0.links.can_ask(member, AUDITS) {
+            return false;
+        }
+        for part in ids.chunks(AUDITED_MAX) {
+            let (ids, (answer, audited)) =
+                (part.iter().map(|it| it.0).collect(), oneshot::channel());
+            let audit = Input::Audit { peer: member, ids, topics: Vec::new(), answer };
+            // If the node has shut down, the answer's channel closes.
+            _ = self.command(Command::Input(audit, None));
+            if !audited.await.is_ok_and(|it| it.lacking.is_empty()) {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// The members that have stored a message, once they are enough or `time` has passed.
+    async fn wait_for_holders(
+        &self,
+        id: MessageId,
+        count: usize,
+        zones: usize,
+        time: Duration,
+    ) -> BTreeSet<NodeId> {
         let links = &self.0.links;
         // The node asks beyond its peers at once only if they are too few.
         let peers_suffice = zones == 0 || links.with_members(connected_zones) >= zones;
@@ -75,7 +132,7 @@ impl Gossiper {
             }
         };
         _ = timeout(time, asking).await;
-        links.with_members(|members| reach_of(members, &at))
+        at
     }
 }
 

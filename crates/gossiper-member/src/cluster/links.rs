@@ -510,6 +510,13 @@ impl Links {
         names.map(str::to_owned).collect()
     }
 
+    /// Whether a member is this node, or a connected peer that reads packets in this format.
+    #[must_use]
+    pub fn can_ask(&self, member: NodeId, format: u64) -> bool {
+        member == self.members.me().number
+            || self.links.get(&member).is_some_and(|link| link.format >= format)
+    }
+
     /// The cluster has a message in this format. Members that can't read it would show something
     /// wrong to their applications, so from now on, they are refused. Returns whether that is new.
     pub fn require(&mut self, format: u64, now: Instant) -> bool {

@@ -79,7 +79,8 @@ impl Node {
                 cx.departures.begin(&departure, cx.core.payload_count(), self.audits.custody())
             }
             Input::Audit { peer, ids, topics, answer } => {
-                self.audits.ask(cx, peer, &ids, topics, answer);
+                let question = self.audits.ask(cx, peer, &ids, topics, answer);
+                if peer == cx.me { self.on_packet(peer, question) } else { cx.send(peer, question) }
             }
             Input::Ask { id, count, holders } => {
                 self.reach.ask(cx, &self.relay, id, count, holders)

@@ -119,7 +119,7 @@ pub enum Input {
     Depart(Departure),
     /// The application wants to know which of these messages a peer doesn't have on its disk.
     Audit {
-        /// The peer to ask.
+        /// The peer to ask, or this node itself.
         peer: NodeId,
         /// At most [`AUDITED_MAX`](super::AUDITED_MAX) messages.
         ids: Vec<RumorId>,

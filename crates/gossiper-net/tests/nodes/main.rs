@@ -188,6 +188,31 @@ async fn messages_keep_their_publisher_when_it_loses_its_data() {
 }
 
 #[tokio::test]
+async fn the_newest_message_does_not_vouch_for_a_message_that_a_member_lacks() {
+    let a = Node::start("a", builder("a", None), None).await;
+    let b = Node::start("b", builder("b", None), Some(&a)).await;
+    let (topic, mut ids) = (a.gossiper.topic("t"), Vec::new());
+    for payload in ["1", "2", "3"] {
+        ids.push(topic.publish(payload).await.unwrap().id());
+    }
+    let reach = a.gossiper.common_reach(&ids, 2, 0, PATIENCE).await;
+    assert_eq!(reach.unwrap().at, ["a", "b"]);
+
+    // A node that leaves still vouches for its own copies.
+    let drained = a.gossiper.drain(PATIENCE).await.unwrap();
+    assert_eq!(a.gossiper.common_reach(&ids, 2, 0, PATIENCE).await.unwrap().at, ["a", "b"]);
+    drop(drained);
+
+    // No member has this message, and its id is lower than the others.
+    ids.push("1-1-1".parse().unwrap());
+    for count in [1, 2] {
+        assert_eq!(a.gossiper.common_reach(&ids, count, 0, PATIENCE).await, None);
+    }
+    b.stop().await;
+    assert_eq!(a.gossiper.common_reach(&ids[..3], 2, 0, Duration::from_millis(200)).await, None);
+}
+
+#[tokio::test]
 async fn others_can_join_before_a_message_reaches_enough_nodes() {
     let a = Node::start("a", builder("a", None), None).await;
     let sent = a.gossiper.topic("t").publish("x").await.unwrap();

@@ -26,7 +26,9 @@ const LINE_BYTES: usize = 400;
 const BATCHES: &str = "\0batches";
 /// How many messages the node asks other members about at a time. It is a guess.
 const QUESTIONS_MAX: usize = 256;
-/// The memory of one such question. It is a guess.
+/// How long the questions about each message of a large batch wait for the cheaper ones. It is a guess.
+const HEAD_START: Duration = Duration::from_millis(100);
+/// The memory of a question about one message. It is a guess.
 const QUESTION_BYTES: usize = 512;
 /// How long to wait for room in the node's queue, and at least for its answer. It is a guess.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -154,10 +156,32 @@ async fn store(
     Ok(ids)
 }
 
-/// Returns the reach of the first message that too few nodes or zones have, or else of the last one. Messages
-/// can overtake each other on the way, so it asks about each.
+/// Returns the reach of the first message that too few nodes or zones have, or else of the last one.
+///
+/// Usually, the same members have all messages, and a few questions show that. The questions about each message run beside
+/// those, because they also succeed if the members have different parts, or if a packet gets lost.
 async fn reach(gossiper: &Gossiper, ids: &[MessageId], wait: Wait) -> Option<ZoneReach> {
     let start = Instant::now();
+    if ids.len() <= QUESTIONS_MAX {
+        return reach_of_each(gossiper, ids, wait, start).await;
+    }
+    let each = async {
+        sleep(HEAD_START.min(wait.time / 10)).await;
+        reach_of_each(gossiper, ids, wait, start).await
+    };
+    tokio::select! {
+        Some(reach) = gossiper.common_reach(ids, wait.count, wait.zones, wait.time) => Some(reach),
+        reach = each => reach,
+    }
+}
+
+/// Messages can overtake each other on the way, so the last one doesn't stand for the others. The time counts from `start`.
+async fn reach_of_each(
+    gossiper: &Gossiper,
+    ids: &[MessageId],
+    wait: Wait,
+    start: Instant,
+) -> Option<ZoneReach> {
     let ask = |id| {
         let time = wait.time.saturating_sub(start.elapsed()).max(PAUSE);
         gossiper.reach_zones(id, wait.count, wait.zones, time)

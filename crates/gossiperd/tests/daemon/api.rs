@@ -41,6 +41,26 @@ fn a_publisher_learns_which_nodes_have_its_message() {
 }
 
 #[test]
+fn a_large_batch_has_the_reach_of_its_messages() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(3, &[]);
+    let (api, lines) = (nodes[0].api.clone(), numbers(1..=1_000).join("\n"));
+    let (status, body) = api.call("POST /v1/topics/t/batch?reach=3&timeout=60s", &lines).unwrap();
+    assert_eq!((status, &json(&body)["at"]), (201, &json!(["a", "b", "c"])));
+    assert_eq!(nodes[2].api.get("/v1/topics/t/newest?limit=1")["messages"][0]["payload"], "1000");
+
+    nodes[2].kill();
+    api.wait_for_members(2);
+    let (status, body) = api.call("POST /v1/topics/t/batch?reach=2&timeout=60s", &lines).unwrap();
+    assert_eq!((status, &json(&body)["at"]), (201, &json!(["a", "b"])));
+    let (status, body) = api.call("POST /v1/topics/t/batch?reach=3&timeout=200ms", &lines).unwrap();
+    assert_eq!(
+        (status, json(&body)["lacking"].as_array().unwrap().last()),
+        (202, Some(&json!("c")))
+    );
+}
+
+#[test]
 fn a_publisher_can_wait_forever() {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);

@@ -58,6 +58,7 @@ impl Audits {
         self.custody
     }
 
+    /// Opens a query, and returns the packet that asks it.
     pub(in crate::node) fn ask(
         &mut self,
         cx: &mut Context,
@@ -65,13 +66,12 @@ impl Audits {
         ids: &[RumorId],
         topics: Vec<String>,
         answer: oneshot::Sender<Audited>,
-    ) {
+    ) -> Packet {
         debug_assert!(ids.len() <= AUDITED_MAX);
         let query = cx.next_query();
         self.open.retain(|_, (_, answer)| !answer.is_closed());
         self.open.insert(query, (to, answer));
-        let packet = Packet::Audit { query, rumors: digests_of(ids.iter().copied()), topics };
-        cx.send(to, packet);
+        Packet::Audit { query, rumors: digests_of(ids.iter().copied()), topics }
     }
 
     /// A peer's connection has ended, so the application needn't wait for its answers.
@@ -90,7 +90,7 @@ impl Audits {
         topics: &[String],
         has_evicted: bool,
     ) {
-        if cx.departures.is_leaving() && !Bug::LeaverConfirms.is_back() {
+        if from != cx.me && cx.departures.is_leaving() && !Bug::LeaverConfirms.is_back() {
             // Earlier versions don't read the custody, so the answer also says that no message has arrived.
             let (lacking, awaited) = (rumors.to_vec(), rumors.to_vec());
             let inventory = Inventory {
