@@ -1,4 +1,5 @@
-//! Publishes a small message without the router and its layers, which cost more than storing the message.
+//! Publishes a small message, or sets a key to a small value, without the router and its layers. Those cost more than
+//! storing the message.
 //!
 //! This path refuses no request for its headers. It asks the router's own checks, and leaves a request to the router
 //! unless all of them pass.
@@ -8,13 +9,15 @@ use std::sync::Arc;
 
 use axum::body::HttpBody as _;
 use axum::extract::Request;
-use axum::http::header::{CONNECTION, CONTENT_ENCODING};
+use axum::http::header::{CONNECTION, CONTENT_ENCODING, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use gossiper_net::{Gossiper, Topic};
 use percent_encoding::percent_decode_str;
 
+use super::conditions::tagged;
 use super::extract::{IdempotencyKey, admit};
+use super::keys::once;
 use super::publish::{id_json, json_response, publish_to};
 use crate::connections::{Answer, Bypass, Exchange, SMALL};
 use crate::currency::Report;
@@ -33,9 +36,29 @@ pub(super) struct Express {
 struct Admitted {
     caller: Caller,
     topic: Topic,
-    key: IdempotencyKey,
+    write: Write,
+    idempotency_key: IdempotencyKey,
     report: Report,
     length: usize,
+}
+
+/// The kinds of request that this path takes.
+enum Write {
+    Publish,
+    Set { key: String },
+}
+
+impl Write {
+    /// Also returns the topic's name as the URL has it.
+    fn of(request: &Request) -> Option<(&str, Self)> {
+        let (name, rest) = request.uri().path().strip_prefix("/v1/topics/")?.split_once('/')?;
+        if request.method() == Method::POST && rest == "messages" {
+            return Some((name, Self::Publish));
+        }
+        let key = rest.strip_prefix("keys/").filter(|key| !key.is_empty())?;
+        let key = percent_decode_str(key).decode_utf8().ok()?;
+        (request.method() == Method::PUT).then(|| (name, Self::Set { key: key.into() }))
+    }
 }
 
 impl Bypass for Express {
@@ -43,7 +66,7 @@ impl Bypass for Express {
         let admitted = self.admit(request)?;
         let (request, exchange) = (mem::take(request), exchange.clone());
         Some(match admitted.reserve(&exchange) {
-            Ok(()) => Box::pin(admitted.publish(request, exchange)),
+            Ok(()) => Box::pin(admitted.store(request, exchange)),
             Err(refusal) => {
                 Box::pin(exchange.finish(([(CONNECTION, "close")], refusal).into_response()))
             }
@@ -55,18 +78,14 @@ impl Express {
     /// `None` leaves a request to the router.
     fn admit(&self, request: &Request) -> Option<Admitted> {
         let (uri, headers) = (request.uri(), request.headers());
-        let name = uri.path().strip_prefix("/v1/topics/")?.strip_suffix("/messages")?;
+        let (name, write) = Write::of(request)?;
         let length = request.body().size_hint().exact().filter(|&it| it <= SMALL as u64)?;
-        let is_simple = request.method() == Method::POST
-            && uri.query().is_none()
-            && !name.contains('/')
-            && !headers.contains_key(CONTENT_ENCODING)
-            && !headers.contains_key(IDEMPOTENCY_OFFSET);
-        if !is_simple {
+        let special = [CONTENT_ENCODING, IDEMPOTENCY_OFFSET, IF_MATCH, IF_NONE_MATCH];
+        if uri.query().is_some() || headers.keys().any(|name| special.contains(name)) {
             return None;
         }
         headers::check(request).ok()?;
-        let key = IdempotencyKey::of(headers).ok()?;
+        let idempotency_key = IdempotencyKey::of(headers).ok()?;
         let name = admit(percent_decode_str(name).decode_utf8().ok()?).ok()?;
         let caller = self.guard.caller(headers).filter(|it| it.may(Right::Write, &name))?;
         let mut topic = self.gossiper.topic(name);
@@ -76,7 +95,8 @@ impl Express {
         Some(Admitted {
             caller,
             topic,
-            key,
+            write,
+            idempotency_key,
             report: Report::of(&self.gossiper),
             length: length as usize,
         })
@@ -91,12 +111,12 @@ impl Admitted {
     }
 
     /// Like every request, this one ends when the permissions of its token change.
-    fn publish(
+    fn store(
         self,
         request: Request,
         exchange: Arc<Exchange>,
     ) -> impl Future<Output = Result<Response, Refusal>> {
-        let Self { caller, topic, key, report, .. } = self;
+        let Self { caller, topic, write, idempotency_key, report, .. } = self;
         let (parts, body) = request.into_parts();
         // The response reuses the memory of the request's headers.
         let (mut headers, mut changed) = (parts.headers, caller.revocation());
@@ -109,7 +129,14 @@ impl Admitted {
                 sent = async {
                     let payload = read_small(body).await?;
                     is_undone = false;
-                    publish_to(&topic, key, payload).await
+                    match &write {
+                        Write::Publish => publish_to(&topic, idempotency_key, payload).await,
+                        Write::Set { key } => {
+                            // A publish shouldn't pay for the size of this future.
+                            let set = Box::pin(once(topic.edit(key), idempotency_key).set(payload));
+                            Ok(set.await?.id())
+                        }
+                    }
                 } => Ok(sent),
             };
             let refusal = match result {
@@ -118,7 +145,12 @@ impl Admitted {
                         headers.insert(name, value);
                     }
                     let body = exchange.finish_small(id_json(id));
-                    return Ok(json_response(StatusCode::CREATED, headers, body));
+                    return Ok(match write {
+                        Write::Publish => json_response(StatusCode::CREATED, headers, body),
+                        Write::Set { .. } => {
+                            tagged(json_response(StatusCode::OK, headers, body), id)
+                        }
+                    });
                 }
                 Ok(Err(refusal)) => (report.headers(), refusal).into_response(),
                 Err(is_removed) => interrupted(is_removed, is_undone),

@@ -82,7 +82,7 @@ pub(super) async fn remove(
     }
 }
 
-fn once(edit: Edit, IdempotencyKey(request): IdempotencyKey) -> Edit {
+pub(super) fn once(edit: Edit, IdempotencyKey(request): IdempotencyKey) -> Edit {
     match request {
         Some(request) => edit.once(&request),
         None => edit,

@@ -153,11 +153,26 @@ fn a_client_that_has_closed_its_sending_side_gets_its_response() {
     assert!(response.starts_with("HTTP/1.1 202") && response.ends_with('}'), "{response}");
 }
 
-/// A small publish without parameters passes the router by. With `?timeout=`, which changes nothing, it doesn't.
+/// A small publish or put without parameters passes the router by. With `?timeout=`, which changes nothing, it doesn't.
 #[test]
-fn a_publish_gets_the_same_answer_with_and_without_the_router() {
+fn a_write_gets_the_same_answer_with_and_without_the_router() {
     let long_name = "n".repeat(256);
     let topics = ["t", "b.1", "b.%2F", "b.*", "%3E", "b.%5C", "%00x", "%FF", "", "a/b", &long_name];
+    let long_key = format!("PUT keys/{}", "k".repeat(1_025));
+    let routes = [
+        "POST messages",
+        "POST messages",
+        "PUT messages",
+        "PUT keys/k",
+        "PUT keys/k",
+        "POST keys/k",
+        "PUT keys/",
+        "PUT keys//a/b/",
+        "PUT keys/%2F%0A+%25",
+        "PUT keys/%FF",
+        "PUT keys/%00",
+        &long_key,
+    ];
     let headers = [
         "Host: localhost",
         "Host: app.example",
@@ -181,20 +196,26 @@ fn a_publish_gets_the_same_answer_with_and_without_the_router() {
     nodes.iter().for_each(|node| _ = node.api.publish("t", "first"));
     let requests = (
         (0..nodes.len(), select(vec![TOKEN, "shop"])),
-        select(topics.map(str::to_owned).to_vec()),
+        (select(topics.map(str::to_owned).to_vec()), select(routes.map(str::to_owned).to_vec())),
         subsequence(headers.to_vec(), 0..3),
         select(vec![0, 100, 16 << 10]),
     );
-    proptest!(|(((node, token), topic, headers, length) in requests)| {
+    proptest!(|(((node, token), (topic, route), headers, length) in requests)| {
         let headers = String::from_iter(headers.iter().flat_map(|it| [it, "\r\n"]));
         let headers = format!("Authorization: Bearer {token}\r\n{headers}");
         let [direct, routed] = ["", "?timeout=5s"].map(|query| {
-            let request = format!("POST /v1/topics/{topic}/messages{query}");
+            let (method, rest) = route.split_once(' ').unwrap();
+            let request = format!("{method} /v1/topics/{topic}/{rest}{query}");
             let response = exchange(&nodes[node].api, &request, &headers, &vec![b'x'; length]);
-            let varying = ["date:", "content-length:", "gossiper-status:", r#"{"id":"#];
+            let varying = ["date:", "content-length:", "gossiper-status:", "etag:", r#"{"id":"#];
             let steady = |line| varying.into_iter().find(|it| str::starts_with(line, it)).unwrap_or(line);
             BTreeSet::from_iter(response.lines().map(steady).map(str::to_owned))
         });
         assert_eq!(direct, routed);
     });
+    for key in ["k", "/a/b/", "%2F%0A+%25", "%C3%A4"] {
+        let path = format!("/v1/topics/t/keys/{key}");
+        assert_eq!(nodes[1].api.call(&format!("PUT {path}"), key).unwrap().0, 200);
+        assert_eq!(nodes[1].api.call(&format!("GET {path}"), "").unwrap(), (200, key.into()));
+    }
 }
