@@ -10,7 +10,7 @@ use gossiper_core::RumorId;
 use super::age::{Needed, Second};
 use super::history::{Earlier, History, KeyHash, Previous};
 use super::journal::{Ending, Event};
-use super::keys::{Change, EndReason, Key, Keys, Tombstone, Ttl, Value};
+use super::keys::{Change, EndReason, Key, Keys, Met, Tombstone, Ttl, Value};
 use super::messages::Messages;
 use super::packed::PackedSet;
 use super::removal::TopicRemoval;
@@ -228,20 +228,21 @@ impl Changes {
         {
             *fx.conflicts += 1;
         }
-        if let Some(old) = self.keys.get(&offer.key) {
-            let needed = new.needed.max(old.change().needed);
-            self.keys.extend(&offer.key, needed);
-            offer.state.change_mut().needed = needed;
-            match new.rank(fx.messages).cmp(&old.change().rank(fx.messages)) {
-                Ordering::Less | Ordering::Equal if offer.is_preview => return Outcome::Lost,
-                Ordering::Less => return self.lose(&offer, old, timeline, fx),
-                Ordering::Equal if self.is_preview(old.change().position) => {
-                    return self.take_over(&offer, old, timeline, fx);
-                }
-                Ordering::Equal | Ordering::Greater => self.replace(&offer, old, timeline, fx),
+        let stays = |old: &Change| match new.cmp_rank(old, fx.messages) {
+            Ordering::Less => true,
+            // A preview never replaces its own change, and an original takes over from its preview.
+            Ordering::Equal => offer.is_preview || self.previews.get(&old.position).is_some(),
+            Ordering::Greater => false,
+        };
+        match self.keys.offer(&offer.key, &mut offer.state, stays) {
+            Met::Nothing => {}
+            Met::Weaker(old) => self.replace(&offer, old, timeline, fx),
+            Met::Stronger(_) if offer.is_preview => return Outcome::Lost,
+            Met::Stronger(old) if new.cmp_rank(&old.change(), fx.messages).is_eq() => {
+                return self.take_over(&offer, old, timeline, fx);
             }
+            Met::Stronger(old) => return self.lose(&offer, old, timeline, fx),
         }
-        self.keys.set(&offer.key, offer.state);
         if offer.is_preview {
             self.previews.add((new.position, new.bytes()));
         }

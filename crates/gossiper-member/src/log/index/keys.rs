@@ -1,6 +1,7 @@
 //! The newest change of each key of a topic.
 
 use std::cell::Cell;
+use std::cmp::Ordering;
 use std::mem;
 use std::num::NonZeroU32;
 use std::ops::Bound::{self, Excluded, Unbounded};
@@ -127,6 +128,13 @@ impl Change {
     pub(crate) fn rank(&self, messages: &Messages) -> (Version, Option<RumorId>) {
         (self.version, messages.id(self.position))
     }
+
+    /// Compares the [ranks](Self::rank) of two changes. It looks up their ids only if their versions are equal.
+    pub(crate) fn cmp_rank(&self, other: &Self, messages: &Messages) -> Ordering {
+        self.version
+            .cmp(&other.version)
+            .then_with(|| self.rank(messages).cmp(&other.rank(messages)))
+    }
 }
 
 impl Key {
@@ -155,6 +163,17 @@ impl Key {
             Self::Tombstone(tombstone) => tombstone.reason == EndReason::Expired,
         }
     }
+}
+
+/// The state that an [offer](Keys::offer) has met.
+#[derive(Clone, Copy)]
+pub(super) enum Met {
+    /// The key is new.
+    Nothing,
+    /// The offer has replaced this state.
+    Weaker(Key),
+    /// The key keeps this state.
+    Stronger(Key),
 }
 
 /// The search for tombstones that are no longer needed. It replaces a timer for each of them, which would
@@ -280,6 +299,40 @@ impl Keys {
         self.values.get(&self.by_position.get(&since)?.1).map(|Named(key, value)| (key, value))
     }
 
+    /// Sets the state of a key, unless the key has a change that `stays`. Whichever change wins is then needed for as long as
+    /// the other one, so this updates `state`.
+    ///
+    /// The usual write replaces one value with another. That takes a single search.
+    pub(super) fn offer(
+        &mut self,
+        key: &Arc<str>,
+        state: &mut Key,
+        stays: impl FnOnce(&Change) -> bool,
+    ) -> Met {
+        let named = self.values.get_mut(key);
+        let value = named.as_ref().map(|it| Key::Value(it.1));
+        let Some(old) = value.or_else(|| self.tombstones.get(key).copied().map(Key::Tombstone))
+        else {
+            self.set(key, *state);
+            return Met::Nothing;
+        };
+        let needed = state.change().needed.max(old.change().needed);
+        state.change_mut().needed = needed;
+        if stays(&old.change()) {
+            self.extend(key, needed);
+            return Met::Stronger(old);
+        }
+        if let (Some(Named(name, value)), Key::Value(new)) = (named, *state) {
+            // The maps must share one copy of the name.
+            let (name, replaced) = (name.clone(), mem::replace(value, new));
+            self.forget(key, Some(replaced));
+            self.enter(&name, *state);
+        } else {
+            self.set(key, *state);
+        }
+        Met::Weaker(old)
+    }
+
     /// Sets the state of a key, whatever it was.
     pub(crate) fn set(&mut self, key: &Arc<str>, state: Key) {
         let old = match state {
@@ -287,6 +340,11 @@ impl Keys {
             Key::Tombstone(_) => self.values.remove(key),
         };
         self.forget(key, old);
+        self.enter(key, state);
+    }
+
+    /// Adds all traces of a key's new state. A value is in `values` already.
+    fn enter(&mut self, key: &Arc<str>, state: Key) {
         self.name_bytes += key.len() as u64;
         self.highest = self.highest.max(state.change().version);
         self.longest = self.longest.max(Some(state.change().needed));
@@ -308,8 +366,8 @@ impl Keys {
     }
 
     /// Makes a key stay at least as long as a change that has lost against it.
-    pub(crate) fn extend(&mut self, key: &str, needed: Needed) {
-        let value = self.values.get_mut(key).map(|it| &mut it.change);
+    fn extend(&mut self, key: &str, needed: Needed) {
+        let value = self.values.get_mut(key).map(|it| &mut it.1.change);
         if let Some(change) = value.or_else(|| Some(&mut self.tombstones.get_mut(key)?.change)) {
             change.needed = change.needed.max(needed);
             self.longest = self.longest.max(Some(needed));

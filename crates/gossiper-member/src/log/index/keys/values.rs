@@ -74,12 +74,12 @@ impl Values {
         }
     }
 
-    pub(super) fn get_mut(&mut self, key: &str) -> Option<&mut Value> {
-        let named = match self {
+    /// The caller must not change the name.
+    pub(super) fn get_mut(&mut self, key: &str) -> Option<&mut Named> {
+        match self {
             Self::Sorted(sorted) => sorted.get_mut(key),
             Self::Replaying(unsorted) => unsorted.get_mut(key),
-        };
-        named.map(|Named(_, value)| value)
+        }
     }
 
     /// Returns the value that the key had before.
