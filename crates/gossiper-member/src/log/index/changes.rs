@@ -160,6 +160,7 @@ pub(crate) struct Changes {
     expired: PackedSet<(Position, u32)>,
     expired_bytes: u64,
     has_had_lasting: bool,
+    has_had_substitute: bool,
 }
 
 impl Changes {
@@ -183,6 +184,11 @@ impl Changes {
     /// Whether it has been offered a value without a TTL.
     pub(crate) fn has_had_lasting(&self) -> bool {
         self.has_had_lasting
+    }
+
+    /// Whether it has been offered a value with a [substitute](substitute_checksum) for its checksum.
+    pub(crate) fn has_had_substitute(&self) -> bool {
+        self.has_had_substitute
     }
 
     pub(crate) fn history(&self) -> &History {
@@ -223,6 +229,7 @@ impl Changes {
     ) -> Outcome {
         let new = offer.state.change();
         self.has_had_lasting |= is_lasting(&offer.state);
+        self.has_had_substitute |= offer.state.substitute().is_some();
         if !offer.is_preview
             && self.history.add_condition(&offer.key, &offer.extras, new.position, fx.messages)
         {

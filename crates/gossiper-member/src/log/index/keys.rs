@@ -14,6 +14,7 @@ use super::messages::Messages;
 use super::packed::{PackedNames, PackedSet};
 use super::space::Pinned;
 use super::topics::garbage::Garbage;
+use crate::format::meaning::IS_CRC;
 use crate::model::numbers::{Position, Version};
 use crate::model::time::LogTime;
 
@@ -154,6 +155,12 @@ impl Key {
 
     pub(crate) fn is_value(&self) -> bool {
         matches!(self, Self::Value(_))
+    }
+
+    /// Its [substitute](crate::format::meaning::substitute_checksum), if it is a value without a real checksum.
+    pub(crate) fn substitute(&self) -> Option<NonZeroU32> {
+        let Self::Value(value) = self else { return None };
+        value.checksum.filter(|it| it.get() & IS_CRC == 0)
     }
 
     /// Whether it has a TTL, or had one.

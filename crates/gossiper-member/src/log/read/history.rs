@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use gossiper_core::RumorId;
 
-use crate::format::meaning::{IS_CRC, Meaning};
+use crate::format::meaning::Meaning;
 use crate::log::index::history::KeyHash;
 use crate::log::index::keys::{EndReason, Key};
 use crate::log::{Form, Found, Log, Stored};
@@ -102,9 +102,10 @@ impl Log {
         key: &str,
     ) -> Option<(NonZeroU32, Position, Found)> {
         let index = self.lock();
-        let Key::Value(value) = index.keys(topic)?.get(key)? else { return None };
-        let checksum = value.checksum.filter(|it| it.get() & IS_CRC == 0)?;
-        let position = value.change.position;
+        // Each write asks, and few topics are old enough to have such a value.
+        let changes = index.topics.get(topic)?.changes().filter(|it| it.has_had_substitute())?;
+        let state = changes.keys().get(key)?;
+        let (checksum, position) = (state.substitute()?, state.change().position);
         Some((checksum, position, index.messages.find_visible(position)?))
     }
 
