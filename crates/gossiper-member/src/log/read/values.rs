@@ -15,6 +15,7 @@ use crate::log::index::topic::Topic;
 use crate::log::{Found, Log};
 use crate::model::numbers::{Position, Version};
 use crate::model::progress::Progress;
+use crate::model::ranges::stream_of;
 use crate::model::time::{LogTime, TOLERANCE_MS, WallTime};
 
 /// The contents of a topic.
@@ -119,6 +120,13 @@ impl Log {
                 || last_ids(topic, &index).any(|last| last.origin == id.origin && last >= id)
         };
         index.is_closed || index.topics.get(topic).is_some_and(has_shown)
+    }
+
+    /// Whether a topic has taken in this message, or a later one of the same stream.
+    pub fn has_shown_in_stream(&self, topic: &str, id: RumorId) -> bool {
+        let index = self.lock();
+        let mut lasts = index.topics.get(topic).into_iter().flat_map(|it| it.origins.last_ids());
+        lasts.any(|last| stream_of(last) == stream_of(id) && last >= id)
     }
 
     /// The tombstones that must come before the [removal](Self::clearing) of a topic.

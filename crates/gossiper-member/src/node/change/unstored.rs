@@ -108,12 +108,15 @@ impl Unstored {
 
 /// Whether the log has shown a write, or has even removed it again.
 ///
-/// A higher id of this node doesn't prove that. If the node was restored from a backup with its clock set back, its peers
-/// send it messages of its own with higher ids than its new ones. So the key must also have reached the write's rank.
+/// The log shows each stream in order, so a later message of the write's stream proves that. A higher id of another stream
+/// doesn't. If the node was restored from a backup with its clock set back, its peers send it messages of its own with higher
+/// ids than its new ones. So the key must then also have reached the write's rank.
 fn is_settled(cx: &Context, Queued { topic, key, version, id, .. }: &Queued) -> bool {
     let has_rank = || {
         let seen = cx.log.seen(topic, key.as_deref().unwrap_or_default(), cx.clock.at(cx.now.at));
         (seen.version, seen.id.unwrap_or(*id)) >= (*version, *id)
     };
-    cx.log.has_shown(topic, *id) && has_rank() || !cx.core.holds(*id)
+    let is_shown =
+        cx.log.has_shown(topic, *id) && (cx.log.has_shown_in_stream(topic, *id) || has_rank());
+    is_shown || !cx.core.holds(*id)
 }
