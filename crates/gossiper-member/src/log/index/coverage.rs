@@ -26,11 +26,8 @@ pub(crate) struct Coverage {
 
 impl Coverage {
     /// A message has become visible.
-    pub(crate) fn add(&mut self, id: RumorId, changes_keys: bool) {
+    pub(crate) fn add(&mut self, id: RumorId) {
         self.ids.add(id);
-        if changes_keys {
-            self.add_change(id);
-        }
     }
 
     /// A message changes keys. A start finds these before it knows which messages are covered.

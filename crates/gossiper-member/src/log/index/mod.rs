@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
 use crate::format::epochs::Epochs;
+use crate::format::meaning::Meaning;
 use crate::format::record::Record;
 use crate::model::numbers::{Offset, Position};
 use crate::model::progress::Progress;
@@ -276,7 +277,9 @@ impl Log {
     /// Shows entries to readers. They stay in memory until they are [located](Self::locate).
     ///
     /// Readers never go back, so they learn of the notices before `end` at the same time.
-    pub fn add(&self, entries: &[Entry], end: Position) {
+    ///
+    /// Returns the entries that change keys, so that the caller needn't decode them again.
+    pub fn add<'a>(&self, entries: &'a [Entry], end: Position) -> Vec<&'a Entry> {
         let (mut sources, mut index) = (self.sources(), self.lock());
         let times = Times::new(&sources);
         let concerned = index.losses.show(end);
@@ -286,21 +289,21 @@ impl Log {
             .iter()
             .map(|it| it.position.unwrap_or(it.offset.position()))
             .fold(*newest, Position::max);
-        for entry in entries.iter().filter(|entry| entry.position.is_some()) {
-            index.coverage.add(entry.id, entry.changes_keys());
-        }
         let is_alike = |it: &Entry, next: &Entry| {
             it.position.is_some() == next.position.is_some() && it.record.has_topic_of(&next.record)
         };
-        let mut live = Vec::with_capacity(entries.len());
+        let (mut live, mut changes) = (Vec::with_capacity(entries.len()), Vec::new());
         for run in entries.chunk_by(is_alike).filter(|run| run[0].position.is_some()) {
             let has_expired = index.change_topic(run[0].record.topic(), times.now, |topic, fx| {
-                for &Entry { offset, position, id, ref record } in run {
+                for entry @ &Entry { offset, position, id, ref record } in run {
                     let position = position.expect("a run is all visible, or all hidden");
                     fx.messages.show(offset, position);
                     let (bytes, published) = (record.as_bytes().len() as u32, record.published());
                     let ahead_ms = sources.on_message(stream_of(id), published, times.now);
                     let meaning = record.meaning();
+                    if meaning.as_ref().is_some_and(Meaning::changes_keys) {
+                        changes.push(entry);
+                    }
                     let held = meaning.as_ref().and_then(|it| Held::of(it, record));
                     let before = held.as_ref().and_then(|it| topic.keys()?.content(&it.key));
                     let shown = Shown {
@@ -337,6 +340,10 @@ impl Log {
                 outline.add(name, position(last), last.id);
             }
         }
+        let visible = entries.iter().filter(|entry| entry.position.is_some());
+        visible.for_each(|entry| index.coverage.add(entry.id));
+        changes.iter().for_each(|entry| index.coverage.add_change(entry.id));
+        changes.extend(entries.iter().filter(|it| it.position.is_none() && it.changes_keys()));
         index.sweep_outline();
         index.tails.push(concerned.as_ref(), entries, live, &mut sources);
         match concerned {
@@ -348,6 +355,7 @@ impl Log {
         }
         drop(sources);
         wake(index);
+        changes
     }
 
     /// The id of the message with this offset.

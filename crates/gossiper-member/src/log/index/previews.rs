@@ -283,7 +283,8 @@ impl Log {
                 position = position.next();
                 index.messages.show(preview.offset, position);
                 let mut shown = preview.unpack(position);
-                index.coverage.add(shown.id, true);
+                index.coverage.add(shown.id);
+                index.coverage.add_change(shown.id);
                 shown.ahead_ms =
                     sources.on_message(stream_of(shown.id), shown.published, times.now);
                 run.push(shown);

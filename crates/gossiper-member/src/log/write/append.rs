@@ -160,10 +160,10 @@ impl Writer {
         Ok(entries)
     }
 
-    /// Shows readers the [next entries](Self::next_entries), and the notices before `end`.
-    pub(super) fn unstage(&mut self, entries: &[Entry], end: Position) {
+    /// Shows readers the [next entries](Self::next_entries), and the notices before `end`. Returns the entries that change keys.
+    pub(super) fn unstage<'a>(&mut self, entries: &'a [Entry], end: Position) -> Vec<&'a Entry> {
         self.staged.drain(..entries.len());
-        self.log.add(entries, end);
+        self.log.add(entries, end)
     }
 
     fn on_synced(&mut self) {
@@ -214,8 +214,8 @@ impl Writer {
         }
         // Subscribers who get the notice never look at what comes before it.
         let next = self.staged.range(entries.len()..).find_map(|entry| entry.position);
-        self.unstage(&entries, next.unwrap_or(Position::END));
-        self.on_changes(entries.iter().filter(|entry| entry.changes_keys()));
+        let changes = self.unstage(&entries, next.unwrap_or(Position::END));
+        self.on_changes(&changes);
         entries.into_iter().zip(places).for_each(|(entry, place)| self.unsynced.push(entry, place));
         if syncs {
             self.on_synced();

@@ -184,8 +184,8 @@ impl Writer {
     }
 
     /// Changes of keys were written. Clients can fill the space faster than ticks come.
-    pub(super) fn on_changes<'a>(&mut self, changes: impl Iterator<Item = &'a Entry>) {
-        let bytes = changes.map(|it| it.record.as_bytes().len() as u64 + ENTRY_BYTES).sum();
+    pub(super) fn on_changes(&mut self, changes: &[&Entry]) {
+        let bytes = changes.iter().map(|it| it.record.as_bytes().len() as u64 + ENTRY_BYTES).sum();
         match self.volume.quota_lasts.checked_sub(bytes) {
             Some(rest) => self.volume.quota_lasts = rest,
             None => self.set_quota(),
