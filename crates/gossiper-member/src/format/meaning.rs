@@ -20,6 +20,9 @@ pub const CLEARED_MAX: usize = 100;
 /// How many publishers a request names whose messages were removed. The same head also holds its idempotency key.
 pub const REMOVED_MAX: usize = 32;
 
+/// The fields of most messages fit into this many bytes.
+const FIELDS_USUALLY: usize = 128;
+
 /// An hour in milliseconds.
 pub const HOUR_MS: i64 = 3_600_000;
 /// A leap year in milliseconds.
@@ -309,7 +312,7 @@ impl Meaning {
     /// The fields for a [`Record`](super::record::Record).
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut fields = Vec::new();
+        let mut fields = Vec::with_capacity(FIELDS_USUALLY);
         let out = &mut fields;
         match self {
             Self::Value { key, version, lifetime_ms, guards_ms, extras } => {

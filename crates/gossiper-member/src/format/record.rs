@@ -4,7 +4,7 @@ use std::str;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
-use super::fields::{Field, Malformed, Reader, put_bytes, put_number, put_with, take_number};
+use super::fields::{Field, Malformed, Reader, put_number, put_with, take_number};
 use super::meaning::{MEANINGS, Meaning, tag};
 use crate::model::time::WallTime;
 
@@ -273,11 +273,14 @@ impl Record {
     /// Returns the same message with more fields, which readers of this [format](FORMAT) know.
     #[must_use]
     pub fn with_fields(&self, format: u64, fields: &[u8]) -> Self {
+        let Extras { fields_len, payload_start, .. } = self.checked_extras();
         let mut bytes = Vec::with_capacity(self.0.len() + fields.len() + 4);
         bytes.extend_from_slice(&self.0[..self.format_start()]);
         put_number(&mut bytes, format.max(self.format()));
-        put_bytes(&mut bytes, &[&self.fields().0, fields].concat());
-        bytes.extend_from_slice(&self.0[self.payload_start()..]);
+        put_number(&mut bytes, (fields_len + fields.len()) as u64);
+        bytes.extend_from_slice(&self.0[payload_start - fields_len..payload_start]);
+        bytes.extend_from_slice(fields);
+        bytes.extend_from_slice(&self.0[payload_start..]);
         (&mut bytes[self.topic_end()..]).put_uint_le(self.time() | FIELDS, TIME_BYTES);
         Self(bytes.into())
     }
