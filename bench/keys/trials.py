@@ -1,5 +1,6 @@
 """The measurements. All clusters of a trial run at once, and take turns, because speeds vary."""
 
+import os
 import random
 import select
 import time
@@ -31,10 +32,11 @@ def key_of(number: int) -> bytes:
 def in_turns(
     clusters: list[Cluster], rounds: int, measure: Callable[[Cluster], float]
 ) -> list[list[float]]:
-    """Each round begins with another cluster."""
+    """Each round begins with another cluster. No turn waits for the unsynced data of the last."""
     figures: list[list[float]] = [[] for _ in clusters]
     for first in range(rounds):
         for at in range(first, first + len(clusters)):
+            os.sync()
             figures[at % len(clusters)].append(measure(clusters[at % len(clusters)]))
     return figures
 

@@ -34,7 +34,13 @@ const PATIENCE: Duration = Duration::from_secs(30);
 trait Cluster {
     fn servers(&self) -> &Servers;
 
+    /// Publishers share one connection if the protocol lets them.
     async fn publisher(&self) -> Result<impl Publisher + use<Self>>;
+
+    /// A publisher with a connection of its own, as a separate process would have.
+    async fn separate_publisher(&self) -> Result<impl Publisher + use<Self>> {
+        self.publisher().await
+    }
 
     /// Subscribes at a server. The returned future reports each new message.
     async fn subscribe(
@@ -195,6 +201,12 @@ struct Load {
     cpu_us: f64,
 }
 
+/// Writes what earlier turns have left in the page cache. JetStream leaves up to a gigabyte, and the syncs of the next turn
+/// would wait for that.
+fn sync_disk() {
+    rustix::fs::sync();
+}
+
 async fn load<P: Publisher>(
     servers: &Servers,
     connect: impl AsyncFn() -> Result<P>,
@@ -202,6 +214,7 @@ async fn load<P: Publisher>(
     window: usize,
     time: Duration,
 ) -> Result<Load> {
+    sync_disk();
     let (mut publishers, payload) = (Vec::new(), Bytes::from(vec![b'x'; bytes]));
     for _ in 0..window {
         publishers.push(connect().await?);
@@ -231,6 +244,7 @@ async fn load<P: Publisher>(
 
 /// The median time until subscribers at all servers have a message, with about 200 per second.
 async fn delay_ms(cluster: &(impl Cluster + 'static), time: Duration) -> Result<f64> {
+    sync_disk();
     let ((got, mut arrivals), mut subscribers) = (mpsc::unbounded_channel(), JoinSet::new());
     for server in 0..3 {
         subscribers.spawn(cluster.subscribe(server, got.clone()).await?);

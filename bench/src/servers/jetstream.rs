@@ -1,4 +1,4 @@
-//! A stream with three replicas in files. Publishers share a connection to its leader, which saves
+//! A stream with three replicas in files. Publishers connect to its leader, which saves
 //! a hop. By default, JetStream acknowledges without waiting for a disk.
 
 use std::time::Duration;
@@ -18,7 +18,9 @@ const PORTS: (u16, u16) = (26_100, 26_200);
 
 pub(super) struct JetStream {
     servers: Servers,
+    /// A connection to the leader, and the leader's number.
     leader: Context,
+    leader_number: u16,
     /// The number of the first server. Two clusters can run at once.
     first: u16,
 }
@@ -55,8 +57,9 @@ impl JetStream {
                 &format!("{own} --cluster_name c --cluster {route} --routes {}", routes.join(",")),
             )?;
         }
-        let leader = eventually(async || create_stream(first).await).await?;
-        Ok(Some(Self { servers, leader: jetstream::new(connect(leader).await?), first }))
+        let leader_number = eventually(async || create_stream(first).await).await?;
+        let leader = jetstream::new(connect(leader_number).await?);
+        Ok(Some(Self { servers, leader, leader_number, first }))
     }
 }
 
@@ -83,6 +86,10 @@ impl Cluster for JetStream {
 
     async fn publisher(&self) -> Result<impl Publisher + use<>> {
         Ok(self.leader.clone())
+    }
+
+    async fn separate_publisher(&self) -> Result<impl Publisher + use<>> {
+        Ok(jetstream::new(connect(self.leader_number).await?))
     }
 
     async fn subscribe(

@@ -16,7 +16,10 @@ const IN_FLIGHT: usize = 256;
 struct Turn {
     lone: Load,
     delay_ms: f64,
+    /// Over HTTP, each request in flight has a connection. JetStream's publishers share one.
     many: Load,
+    /// Each publisher has a connection. For HTTP, this is `many` again.
+    separate: Load,
     /// Over the Redis protocol. JetStream has only its own, so this is `many` again.
     pipelined: Load,
 }
@@ -50,8 +53,10 @@ pub(crate) async fn measure(args: &Args) -> Result {
     print_both("HTTP requests/s, one in flight", |it| it.lone.rate);
     print_both("us of CPU of all servers for each", |it| it.lone.cpu_us);
     print_both("ms until subscribers at all three have it", |it| it.delay_ms);
-    print_both("HTTP requests/s, 256 in flight", |it| it.many.rate);
+    print_both("HTTP requests/s, 256 in flight, JetStream's on one connection", |it| it.many.rate);
     print_both("us of CPU of all servers for each", |it| it.many.cpu_us);
+    print_both("HTTP requests/s, 256 connections each", |it| it.separate.rate);
+    print_both("us of CPU of all servers for each", |it| it.separate.cpu_us);
     print_both("publishes/s over the Redis protocol, 256 in flight", |it| it.pipelined.rate);
     print_both("us of CPU of all servers for each", |it| it.pipelined.cpu_us);
     Ok(())
@@ -66,8 +71,12 @@ async fn turn(
     let lone = load(servers, connect, BYTES, 1, time).await?;
     let delay_ms = delay_ms(cluster, time).await?;
     let many = load(servers, connect, BYTES, IN_FLIGHT, time).await?;
-    let Some(port) = redis_port else { return Ok(Turn { lone, delay_ms, many, pipelined: many }) };
+    let Some(port) = redis_port else {
+        let connect = async || cluster.separate_publisher().await;
+        let separate = load(servers, connect, BYTES, IN_FLIGHT, time).await?;
+        return Ok(Turn { lone, delay_ms, many, separate, pipelined: many });
+    };
     let shared = redis::connect(port).await?;
     let pipelined = load(servers, async || Ok(shared.clone()), BYTES, IN_FLIGHT, time).await?;
-    Ok(Turn { lone, delay_ms, many, pipelined })
+    Ok(Turn { lone, delay_ms, many, separate: many, pipelined })
 }
