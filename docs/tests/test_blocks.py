@@ -10,7 +10,7 @@ from pages import ROOT
 
 PAGES = [
     *sorted((ROOT / "docs/daemon").rglob("*.md")),
-    *(ROOT / "docs" / name for name in ("install.md", "old-upgrades.md")),
+    ROOT / "docs/install.md",
 ]
 CHANGES_DATA = re.compile(
     r"(^|&& |; )(rm|mv|cp|install|rsync|tar) "
