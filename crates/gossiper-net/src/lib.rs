@@ -526,7 +526,7 @@
 //!
 //! Besides the service, the crate's `examples` folder has a terminal chat, and a program that
 //! keeps feature flags on disk. In the repository, `docs/daemon/guarantees.md` states the exact guarantees. Programs in other
-//! languages use [`gossiperd`](https://crates.io/crates/gossiperd), which serves a node over HTTP.
+//! languages use the daemon `gossiperd`, which serves a node over HTTP.
 
 mod admission;
 mod backup;
