@@ -187,6 +187,27 @@ def test_an_observer_sees_a_killed_worker_expire_after_its_own_node_has_crashed(
     assert next_line(observer) == "w2 is offline"
 
 
+def test_presence_needs_no_history_after_an_outage(cluster):
+    first = cluster.node("--retain-topic=workers:count=0")
+    second = cluster.node("--retain-topic=workers:count=0", f"--join={first.address}")
+    workers = cluster.client(first).topic("workers")
+    staying = workers.hold("w1", "10.0.0.7", ttl=600)
+    leaving = workers.hold("w2", "10.0.0.8", ttl=600)
+    online = cluster.client(second).topic("workers").view(renewals=False)
+    wait_until(lambda: sorted(online) == ["w1", "w2"])
+
+    second.kill()
+    workers.set("w2", "10.0.0.8", ttl=600)
+    leaving.close()
+    workers.set("w3", "10.0.0.9", ttl=600)
+    wait_until(lambda: all(it.removed for it in workers.history() if it.key == "w2"))
+    second.start()
+    wait_until(lambda: online.is_current and "w3" in online)
+    assert sorted(online) == ["w1", "w3"]
+    assert [it.key for it in workers.entries()] == ["w1", "w3"]
+    staying.close()
+
+
 def test_a_write_for_two_zones_outlasts_the_loss_of_its_site(cluster):
     serve, write = blocks("recipes/several-sites.md", "sh")
     nodes = []
