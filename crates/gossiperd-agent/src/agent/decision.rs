@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use gossiperd_api::rollout::stage::Rejection;
 
-/// This machine's own history with the topic's revision.
+/// This machine's history with the topic's revision. It includes a failure that the machine has taken over from another one.
 ///
 /// A revision begins as a `Candidate`. It becomes `Current` if the check passes, and `Rejected` if the check fails and
 /// has no retries left. It goes from `Current` to `RolledBack` if the reload or `--health` fails during its soak. A

@@ -1,6 +1,6 @@
 //! Applies the topic's revision as a whole, or says why not.
 //!
-//! A revision has to get through three steps:
+//! Once the agent has the topic's values and can inspect its folder, a revision has to get through three steps:
 //!
 //! 1. [`decide`] looks at the revision's past, the gate, conflicts with other files, and pending retries.
 //! 2. [`Rollout::prepare`] holds the revision if the machine would have no way back, if no node takes the announcement,

@@ -59,7 +59,7 @@ impl Log {
     }
 
     /// Evicts the oldest messages of the largest topics, until all together have at most `max` bytes.
-    /// It spares the newest messages, and frees less than one message more than it must.
+    /// It spares the newest messages within a share of `max`, and frees less than one message more than it must.
     pub(crate) fn shrink(&self, scale: Scale, max: u64) -> Freed {
         let now = self.sources().log_time();
         let mut index = self.lock();

@@ -2,12 +2,12 @@
 //!
 //! They are live traffic, and leave no trace, so that a topic which has had only such messages can be forgotten:
 //!
-//! 1. They have a [`Timeline`] of their own, in which an item's time is the second in which its life ends. So they
-//!    never push out other messages. Their lifetime replaces the topic's maximum age, and the topic's limits on
-//!    count and bytes apply to them separately.
+//! 1. They have a [`Timeline`] of their own, in which an item's time is the second in which its life ends. Their lifetime
+//!    replaces the topic's maximum age. The topic's limits on count and bytes apply to them separately, so those limits
+//!    never remove another message in their favor.
 //! 2. The end of a life is no loss. No subscriber gets a notice, and no peer that has missed the message.
 //! 3. One that must leave earlier, for a limit or a removal of the topic, is [discarded](Topic::discard) like all
-//!    others. Eviction gives them [a share](crate::log::index::space) of their own.
+//!    others. Eviction gives them [a share](crate::log::index::eviction) of their own.
 //! 4. If limits have taken only such messages, the topic forgets that loss when their lives have ended.
 
 use super::{Contents, Discarded, Effects, Topic};
