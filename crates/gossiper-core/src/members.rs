@@ -72,12 +72,13 @@ impl Roster {
         // `place` members that are up before them.
         let (mut least, mut most) = (0, self.down.len());
         while least < most {
-            let middle = usize::midpoint(least, most);
+            let (middle, span) = (usize::midpoint(least, most), most - least);
             if self.down[middle] - middle <= place {
                 least = middle + 1;
             } else {
                 most = middle;
             }
+            debug_assert!(most - least < span, "the search for place {place} never ends");
         }
         self.listed.0[place + least]
     }

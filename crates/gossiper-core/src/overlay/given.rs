@@ -80,8 +80,9 @@ impl Topology {
         let mut ahead: Vec<(NodeId, NodeId)> =
             self.neighbors().iter().map(|&neighbor| (neighbor, neighbor)).collect();
         while let Some((node, hop)) = ahead.pop() {
-            if node != self.me && self.hops.insert(node, hop).is_none() {
-                ahead.extend(self.neighbors_of(node).iter().map(|&far| (far, hop)));
+            if self.hops.insert(node, hop).is_none() {
+                let further = self.neighbors_of(node).iter().filter(|&&far| far != self.me);
+                ahead.extend(further.map(|&far| (far, hop)));
             }
         }
         self.is_whole = !self.has_cycle
