@@ -517,3 +517,6 @@ impl Node {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -121,15 +121,18 @@ mod tests {
     use super::*;
     use crate::Members;
 
-    struct Sees(BTreeSet<NodeId>);
+    struct Sees {
+        suspects: BTreeSet<NodeId>,
+        leaves: BTreeSet<NodeId>,
+    }
 
     impl View for Sees {
         fn is_suspect(&self, peer: NodeId) -> bool {
-            self.0.contains(&peer)
+            self.suspects.contains(&peer)
         }
 
-        fn is_leaf(&self, _: NodeId) -> bool {
-            false
+        fn is_leaf(&self, peer: NodeId) -> bool {
+            self.leaves.contains(&peer)
         }
 
         fn uplink_of(&self, _: NodeId) -> Option<NodeId> {
@@ -137,7 +140,7 @@ mod tests {
         }
 
         fn remarkable(&self) -> impl Iterator<Item = NodeId> {
-            self.0.iter().copied()
+            self.suspects.union(&self.leaves).copied()
         }
     }
 
@@ -149,10 +152,12 @@ mod tests {
             sequence in 1..1_000_u64,
             size in LARGE..2 * RUN,
             suspects in proptest::collection::btree_set((0..60_u64).prop_map(NodeId), 0..10),
+            leaves in proptest::collection::btree_set((0..60_u64).prop_map(NodeId), 0..3),
         ) {
             let origin = NodeId(origin);
             let members = Members::new((0..count).map(NodeId).collect());
-            let view = Sees(suspects.into_iter().filter(|&suspect| suspect != origin).collect());
+            let suspects = suspects.into_iter().filter(|&suspect| suspect != origin).collect();
+            let view = Sees { suspects, leaves };
             let id = RumorId { origin, incarnation: 1, sequence };
             let roster = Roster::new(NodeId(0), members);
             let tree = OwnTree::new(&roster, id, size);
@@ -166,12 +171,13 @@ mod tests {
             }
             while let Some(node) = ahead.pop() {
                 let hops = tree.next_hops(node, &view);
-                if view.0.is_empty() {
+                if view.remarkable().next().is_none() {
                     prop_assert!(hops.len() <= CHILDREN);
                 }
                 for hop in hops {
                     prop_assert!(reached.insert(hop), "{hop} gets it twice");
-                    ahead.push(hop);
+                    // Another program may pass nothing on.
+                    ahead.extend(Some(hop).filter(|&hop| !view.is_leaf(hop)));
                 }
             }
             for node in (0..count).map(NodeId) {
