@@ -2,6 +2,7 @@
 //! linking takes longer than running.
 
 mod agreement;
+mod borders;
 mod determinism;
 mod exchange;
 mod failures;
@@ -14,6 +15,7 @@ mod link;
 mod mixed;
 mod plain;
 mod properties;
+mod pushes;
 #[path = "../released_api/mod.rs"]
 mod released_api;
 mod repair;
@@ -25,6 +27,7 @@ mod spread;
 #[path = "../support/mod.rs"]
 mod support;
 mod transfer;
+mod trees;
 mod unshared;
 mod years;
 mod zones;

@@ -6,6 +6,7 @@ use gossiper_core::NodeId;
 
 use crate::kept::{cluster, publish};
 use crate::support::{Cluster, Network};
+use crate::trees::{LARGE, SMALL, Scene};
 use crate::zones::{mesh, sparse};
 
 /// Publishes a value, and counts the pushes that their receivers take for bypasses.
@@ -30,5 +31,24 @@ fn a_push_counts_as_a_bypass_only_if_a_node_has_failed() {
         }
         cluster.crash(0);
         assert!(bypasses(&mut cluster, 7, 100) > 0, "{kind}");
+    }
+}
+
+#[test]
+fn a_push_is_a_bypass_unless_the_intact_tree_has_that_link() {
+    // The peers from which a value of node 1 is no bypass. With zones, node n is in zone n mod 3.
+    for (kind, mut scene, size, expected) in [
+        ("a leaf", Scene::new(4, 9, 0), SMALL, vec![0]),
+        ("a sparse node", Scene::new(6, 9, 0).sparse(Some(2)), SMALL, vec![2, 7, 8]),
+        ("a border", Scene::new(0, 9, 3), SMALL, vec![1, 3, 4, 6, 7]),
+        ("a leaf of a zone", Scene::new(3, 9, 3), SMALL, vec![0]),
+        ("the start of a large value's tree", Scene::new(3, 9, 3), LARGE, vec![0]),
+        ("the end of a large value's tree", Scene::new(6, 9, 3), LARGE, vec![0, 3]),
+        ("a sparse node of a zone", Scene::new(6, 9, 3).sparse(Some(3)), SMALL, vec![3]),
+    ] {
+        scene.relay(1, 1, size);
+        let node = &scene.bench.node;
+        let usual = node.peers().filter(|&peer| !node.is_bypass(peer, 0));
+        assert_eq!(Vec::from_iter(usual.map(|peer| peer.0)), expected, "{kind}");
     }
 }
