@@ -3,6 +3,7 @@
 
 mod agreement;
 mod borders;
+mod calls;
 mod determinism;
 mod exchange;
 mod failures;
@@ -12,10 +13,12 @@ mod growth;
 mod hosts;
 mod kept;
 mod link;
+mod membership;
 mod mixed;
 mod plain;
 mod properties;
 mod pushes;
+mod receive;
 #[path = "../released_api/mod.rs"]
 mod released_api;
 mod repair;

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use gossiper_core::{Config, Input, Message, MessageId, NodeId, Output, Strategy, Topology};
+use gossiper_core::{
+    Config, DIALECT, Frame, Input, Message, MessageId, NodeId, Output, Strategy, Topology,
+};
 
-use crate::support::bench::{Bench, messages, values};
+use crate::support::bench::{Bench, framed, frames, messages, payload, rumor, values};
 use crate::support::config;
 
 /// The receivers and the values of the plain pushes.
@@ -65,4 +67,50 @@ fn the_host_finds_the_messages_that_an_acknowledgement_by_value_stands_for() {
     assert_eq!(root.node.awaited_forwards(NodeId(2), b"7"), [MessageId(1)]);
     assert_eq!(root.node.awaited_forwards(NodeId(1), b"8"), [MessageId(2)]);
     assert_eq!(root.node.awaited_forwards(NodeId(1), b"9"), []);
+}
+
+#[test]
+fn only_a_peer_that_announces_this_version_or_a_later_one_gets_frames() {
+    for (version, gets_frames) in [(DIALECT - 1, false), (DIALECT, true), (DIALECT + 1, true)] {
+        let mut root = Bench::new(0, 2, config(Strategy::Tree));
+        let (dialect, message) = (Some(version), Message::Ack { of: MessageId(99) });
+        root.give(Input::Received { from: NodeId(1), id: None, dialect, message });
+        assert_eq!(!frames(root.broadcast("7")).is_empty(), gets_frames, "version {version}");
+    }
+}
+
+/// A gossiper node may have named the rumor before the other program replaced it.
+#[test]
+fn an_old_rumor_makes_neither_another_program_nor_a_stranger_a_gossiper_node() {
+    let mut root = Bench::on_computed_tree(0, 3, config(Strategy::Tree));
+    root.receive_plainly(1, 5, Message::NotSupported { of: MessageId(0) });
+    let rumors = vec![rumor(1, 1, 0, "7"), rumor(9, 1, 0, "8")];
+    root.receive(2, framed(Frame { rumors, ..Frame::default() }));
+    for sender in [1, 9] {
+        let answers = root.receive_plainly(sender, 6, Message::Sync { payloads: Vec::new() });
+        assert!(matches!(answers[..], [Output::Send { dialect: None, .. }]), "{answers:?}");
+    }
+}
+
+/// The course's nodes take a push without hops for one from the value's origin.
+#[test]
+fn an_own_value_that_a_neighbor_has_refused_in_a_frame_goes_out_without_hops() {
+    for links in [&[(0, 1)][..], &[(0, 1), (1, 2), (2, 0)]] {
+        let mut leaf = Bench::on_computed_tree(1, 2, config(Strategy::Tree));
+        leaf.give_links(links);
+        leaf.broadcast("7");
+        let sent = messages(leaf.receive_plainly(0, 5, Message::NotSupported { of: MessageId(0) }));
+        assert!(matches!(sent[..], [(0, Message::Broadcast { hops: None, .. })]), "{sent:?}");
+    }
+}
+
+/// The answers to the first pushes show whether the rest can go out in one frame.
+#[test]
+fn an_unknown_neighbor_gets_the_first_values_of_one_input_and_the_others_wait() {
+    let mut leaf = Bench::new(1, 2, config(Strategy::Tree));
+    let payloads = (0..50).map(|value| payload(&value.to_string())).collect();
+    let pushed = plain_pushes(leaf.give(Input::Merge { from: NodeId::GUEST, payloads })).len();
+    assert!((4..20).contains(&pushed), "{pushed} plain pushes");
+    let sent = frames(leaf.receive(0, Message::Ack { of: MessageId(0) }));
+    assert!(matches!(&sent[..], [(0, frame)] if frame.rumors.len() == 50 - pushed), "{sent:?}");
 }
