@@ -70,6 +70,7 @@ impl SetDigester {
         };
         let mut values = store.values_from(self.hashed).map(|it| (it, kept_id(it))).peekable();
         while let Some((value, id)) = values.next() {
+            debug_assert!(store.has(value), "{value:?} has left the store before it was hashed");
             let hash = match id {
                 Some(first) => {
                     let mut last = first.sequence;

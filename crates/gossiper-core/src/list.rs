@@ -94,9 +94,12 @@ impl<A: Array<Item: Item>> List<A> {
             return;
         }
         let mut cut = 0;
-        while cut < len && (self.recent[cut].is_removed() || self.removed as usize * 8 > len - cut)
-        {
-            self.removed -= u64::from(self.recent[cut].is_removed());
+        for item in &self.recent {
+            if item.is_removed() {
+                self.removed -= 1;
+            } else if self.removed as usize * 8 <= len - cut {
+                break;
+            }
             cut += 1;
         }
         self.retire(cut);

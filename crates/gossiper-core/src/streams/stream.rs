@@ -96,8 +96,9 @@ impl Stream {
         let last = *last;
         beyond.ranges.pop_first();
         while let Some(entry) = beyond.values.first_entry().filter(|entry| *entry.key() <= last) {
-            self.values.skip_to((entry.key() - 1).into());
-            self.values.push(entry.remove());
+            let (sequence, value) = entry.remove_entry();
+            self.values.skip_to((sequence - 1).into());
+            self.values.push(value);
         }
         self.values.skip_to(last.into());
         self.beyond.take_if(|beyond| beyond.ranges.is_empty());
