@@ -148,6 +148,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::rng::Rng;
 
     impl Item for u8 {
         const REMOVED: Self = u8::MAX;
@@ -199,5 +200,31 @@ mod tests {
         }
         assert_eq!(list.get(0), Some(7));
         assert!(list.recent.capacity() < 100, "{}", list.recent.capacity());
+    }
+
+    /// Chunks shrink and join as their items go, but each one spans only 2^32 indices.
+    #[test]
+    fn old_items_can_be_changed_and_removed_in_any_order_however_far_apart_they_are() {
+        let mut rng = Rng::new(1);
+        for _ in 0..20 {
+            let (mut list, mut model) = (List::<[u8; 4]>::new(), BTreeMap::new());
+            for item in 0..60 {
+                model.insert(list.len(), item);
+                list.push(item);
+                list.skip_to(list.len() + if rng.below(10) == 0 { 1 << 32 } else { item.into() });
+            }
+            while let Some(&index) = model.keys().nth(rng.below(model.len().max(1))) {
+                if rng.below(4) == 0 {
+                    *list.get_mut(index).expect("the item is there") = 99;
+                    model.insert(index, 99);
+                } else {
+                    list.remove(index);
+                    model.remove(&index);
+                }
+                list.check_invariants();
+                assert_eq!(list.get_mut(index).copied(), model.get(&index).copied());
+                assert_eq!(BTreeMap::from_iter(list.range(0, u64::MAX)), model);
+            }
+        }
     }
 }

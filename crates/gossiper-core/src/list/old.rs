@@ -140,3 +140,23 @@ impl<T: Copy> Old<T> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each shrinking copies all chunks, so it must be rare.
+    #[test]
+    fn the_queue_of_chunks_shrinks_with_its_items_but_seldom() {
+        let mut old = Old::default();
+        (0..2_000).for_each(|index| old.push(index, ()));
+        let mut shrinkings = 0;
+        for index in 0..2_000 {
+            let before = old.chunks.capacity();
+            old.remove(index);
+            shrinkings += usize::from(old.chunks.capacity() < before);
+            assert!(old.chunks.capacity() <= 5 * old.chunks.len() + 4, "after {index}");
+        }
+        assert!(shrinkings < 10, "{shrinkings}");
+    }
+}

@@ -432,4 +432,26 @@ mod tests {
         assert_eq!(note(&mut held, 99, 5), Ok(None));
         assert_eq!(held.digest(RANGES_MAX), []);
     }
+
+    #[test]
+    fn a_stream_with_many_gaps_leaves_room_in_a_digest_for_the_others() {
+        let gappy = |origin| (1..=1_000).map(move |number| (origin, 2 * number));
+        let held = streams(&Vec::from_iter((0..3).flat_map(gappy)));
+        let ranges = Vec::from_iter(held.digest(1_500).iter().map(|stream| stream.beyond.len()));
+        assert_eq!(ranges, [1_000, 500, STREAM_RANGES]);
+    }
+
+    /// Otherwise, a stream that a peer can't keep would fill every frame for that peer.
+    #[test]
+    fn any_stream_can_come_first_in_what_a_peer_lacks() {
+        let held = streams(&[(0, 1), (1, 1), (2, 1)]);
+        let mut leaders = Vec::new();
+        for first in 1_000..1_004 {
+            let mut origins = Vec::from_iter(held.lacking_in(&[], first).map(|it| it.id.origin.0));
+            leaders.push(origins[0]);
+            origins.sort_unstable();
+            assert_eq!(origins, [0, 1, 2]);
+        }
+        assert!((0..3).all(|origin| leaders.contains(&origin)), "{leaders:?}");
+    }
 }
