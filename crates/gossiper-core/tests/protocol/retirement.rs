@@ -6,7 +6,7 @@ use gossiper_core::{
     Frame, Input, Message, NodeId, Output, Payload, Rumor, RumorId, Strategy, StreamDigest,
 };
 
-use crate::support::bench::{Bench, framed};
+use crate::support::bench::{Bench, framed, frames};
 use crate::support::config;
 
 /// Node 1 is a member, and this node has left the cluster.
@@ -61,7 +61,7 @@ fn a_retired_stream_that_a_peer_offers_again_is_listed_for_an_hour_and_not_deliv
     let mut bench = with_streams(&[(GONE, 1)], &[]);
     bench.node.retire(0, 100);
     assert!(!delivers(&mut bench, id(GONE, 1, 1)));
-    for (minutes, expected) in [(59, vec![(GONE, 1)]), (2, vec![])] {
+    for (minutes, expected) in [(59, vec![(GONE, 1)]), (1, vec![])] {
         bench.now = bench.now + Duration::from_secs(60 * minutes);
         bench.give(Input::Wakeup);
         bench.node.retire(0, 100);
@@ -108,4 +108,61 @@ fn a_new_rumor_in_a_plain_message_lists_its_retired_stream_again() {
         bench.node.retire(0, 100);
         assert_eq!((bench.node.rumor_count(), listed(&bench)), (2, vec![(GONE, 1)]));
     }
+}
+
+#[test]
+fn only_a_peer_that_lists_a_retired_stream_hears_of_it_and_none_hears_of_a_dropped_one() {
+    let gone = |upto, beyond| StreamDigest { origin: NodeId(GONE), incarnation: 1, upto, beyond };
+    let forgotten_for = |bench: &mut Bench, digest| {
+        let answer = bench.receive(1, framed(Frame { streams: Some(digest), ..Frame::default() }));
+        Vec::from_iter(frames(answer).into_iter().flat_map(|(_, frame)| frame.forgotten))
+    };
+    let mut bench = with_streams(&[], &[]);
+    bench.node.give_up(&gone(3, vec![]));
+    assert_eq!(forgotten_for(&mut bench, vec![]), [gone(0, vec![(1, 3)])]);
+    bench.node.retire(0, 1);
+    assert_eq!(forgotten_for(&mut bench, vec![]), []);
+    assert_eq!(forgotten_for(&mut bench, vec![gone(1, vec![])]), [gone(0, vec![(2, 3)])]);
+    bench.node.retire(0, 0);
+    assert_eq!(forgotten_for(&mut bench, vec![gone(1, vec![])]), []);
+}
+
+/// A host's clock may go back, so its present incarnation needn't be its highest one.
+#[test]
+fn the_stream_that_a_node_feeds_never_retires() {
+    let mut bench = with_streams(&[(0, 5)], &[]);
+    bench.give(Input::Broadcast(Payload::kept(100)));
+    bench.give(Input::Forget(vec![1]));
+    bench.node.retire(0, 100);
+    assert_eq!(listed(&bench), [(0, 1), (0, 5)]);
+}
+
+#[test]
+fn a_node_that_has_published_nothing_since_its_start_still_lists_its_previous_stream() {
+    let mut bench = with_streams(&[(0, 0)], &[]);
+    bench.node.retire(0, 100);
+    assert_eq!(listed(&bench), [(0, 0)]);
+}
+
+#[test]
+fn a_second_copy_of_a_rumor_does_not_keep_a_listed_stream_from_retiring() {
+    let mut bench = with_streams(&[(GONE, 1)], &[]);
+    assert!(!delivers(&mut bench, id(GONE, 1, 1)));
+    assert_eq!(bench.node.retire(0, 100).retired, [(NodeId(GONE), 1)]);
+}
+
+#[test]
+fn a_peer_whose_history_begins_with_a_retired_stream_is_asked_for_the_rest() {
+    let mut bench = with_streams(&[(GONE, 1)], &[]);
+    bench.node.retire(0, 100);
+    let rumors = vec![Rumor { id: Some(id(GONE, 1, 1)), hops: 0, payload: Payload::kept(100) }];
+    let part = framed(Frame { rumors, asks: true, ..Frame::default() });
+    assert_eq!(frames(bench.receive(1, part.clone()))[0].1.streams, Some(bench.node.held()));
+    assert_eq!(bench.receive(1, part), [], "the second copy is no progress");
+}
+
+#[test]
+#[should_panic(expected = "the incarnation 5 is in use")]
+fn a_host_cannot_begin_an_incarnation_twice() {
+    with_streams(&[(0, 5)], &[]).node.begin_incarnation(5);
 }
