@@ -1,11 +1,16 @@
 //! How two nodes compare what they hold, and exchange what differs.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use gossiper_core::{
     Config, Frame, Input, Message, NodeId, Rumor, RumorId, Strategy, StreamDigest, Summary, Via,
 };
 
+use crate::dialogue::{
+    Dialogue, Sent, acknowledging, only_links, receivers, sequences, showing, stream, unlinked,
+    unpaced,
+};
 use crate::support::bench::{Bench, framed, frames, messages, payload, rumor};
 use crate::support::config;
 
@@ -13,10 +18,6 @@ const OTHER: Summary = Summary { hash: 1, count: 1 };
 
 fn bench(members: u64) -> Bench {
     Bench::new(0, members, config(Strategy::Gossip))
-}
-
-fn stream(origin: u64, upto: u64) -> StreamDigest {
-    StreamDigest { origin: NodeId(origin), incarnation: 1, upto, beyond: vec![] }
 }
 
 /// A frame outside of a link, which brings rumors.
@@ -151,4 +152,135 @@ fn a_node_that_knows_nothing_asks_in_timed_rounds_only() {
     assert_eq!(bench.give(Input::Round), []);
     let asked = frames(bench.after(1_000, Input::Wakeup));
     assert!(matches!(&asked[..], [(1, frame)] if frame.asks && frame.summary.count == 0));
+}
+
+#[test]
+fn a_peer_that_is_not_ahead_gets_a_digest_although_the_node_catches_up_with_another() {
+    let mut bench = bench(3);
+    bench.broadcast("7");
+    assert_eq!(frames(bench.receive(1, asks(Summary { hash: 1, count: 9 }))).len(), 1);
+    assert_eq!(frames(bench.receive(2, asks(OTHER))).len(), 1);
+}
+
+#[test]
+fn a_neighbor_that_is_ahead_while_the_node_catches_up_with_another_gets_a_digest_on_its_link() {
+    let mut root = Dialogue::in_star(0, 3, only_links());
+    for peer in [1, 2] {
+        root.receive(peer, Frame { asks: true, summary: OTHER, ..unlinked() });
+    }
+    let sent = root.take_if(Sent::has_digest);
+    assert_eq!(Vec::from_iter(sent.iter().map(Sent::is_on_link)), [false, true]);
+}
+
+#[test]
+fn only_a_question_outside_of_a_link_or_a_useful_part_of_a_history_gets_a_digest() {
+    let part = |sequence: u64, asks| Frame {
+        rumors: vec![rumor(1, sequence, 0, &sequence.to_string())],
+        asks,
+        ..unlinked()
+    };
+    let mut node = Dialogue::in_star(0, 2, only_links());
+    for (frame, gets_digest) in [
+        (unlinked(), false),
+        (Frame { number: 1, asks: true, ..unlinked() }, false),
+        (part(1, false), false),
+        (part(1, true), false),
+        (showing([stream(1, 9)]), false),
+        (part(2, true), true),
+    ] {
+        node.receive(1, Frame { summary: OTHER, ..frame.clone() });
+        assert_eq!(node.take().iter().any(Sent::has_digest), gets_digest, "{frame:?}");
+    }
+}
+
+/// Only a node that makes names up can cause such a difference.
+#[test]
+fn nodes_whose_names_agree_but_whose_values_differ_exchange_everything() {
+    let mut node = Dialogue::in_star(0, 2, only_links());
+    // The peer itself has named the value, so by name it can't lack it.
+    let id = RumorId { origin: NodeId(1), incarnation: 9, sequence: 1 };
+    node.receive(
+        1,
+        Frame { rumors: vec![Rumor { id: Some(id), ..rumor(1, 1, 0, "7") }], ..unlinked() },
+    );
+    node.give(Input::Round);
+    let own = node.take_one().frame.summary;
+    let mut answers = |streams: Vec<StreamDigest>, summary| {
+        node.receive(1, Frame { summary, ..showing(streams) });
+        Vec::from_iter(node.take().into_iter().map(|sent| (sent.sequences(), sent.frame.streams)))
+    };
+    let everything = [(vec![1], None)];
+    assert_eq!(answers(vec![stream(5, 0)], own), []);
+    assert_eq!(answers(vec![stream(5, 0)], OTHER), everything);
+    assert_eq!(answers(vec![stream(5, 0)], Summary { count: 2, ..own }), [(vec![], Some(vec![]))]);
+    assert_eq!(answers(vec![], own), everything);
+    assert_eq!(answers(vec![], OTHER), everything);
+}
+
+/// Otherwise, rumors that the peer can't keep would hold up all others forever.
+#[test]
+fn the_answers_to_the_same_digest_begin_with_different_streams() {
+    let mut bench = bench(2);
+    bench.receive(1, brings(vec![rumor(7, 1, 0, "a"), rumor(8, 1, 0, "b")]));
+    let first_origin = |_| {
+        let answer = frames(bench.receive(1, shows(vec![], false))).remove(0).1;
+        answer.rumors[0].id.unwrap().origin
+    };
+    assert_eq!(BTreeSet::from_iter((0..20).map(first_origin)).len(), 2);
+}
+
+#[test]
+fn the_answer_to_a_digest_names_a_value_that_has_no_name_yet() {
+    let mut bench = bench(3);
+    bench.receive_plainly(1, 5, Message::Broadcast { payload: payload("7"), hops: None, id: None });
+    let answer = frames(bench.receive(2, shows(vec![], false))).remove(0).1;
+    assert_eq!(answer.rumors, [rumor(0, 1, 1, "7")]);
+}
+
+#[test]
+fn the_answer_to_a_digest_leaves_out_what_is_on_its_way() {
+    // Value 1 is in a plain message, 2 has arrived, 3 to 5 are in frames, and 6 waits for the pace.
+    let mut root = Dialogue::new(Bench::new(0, 2, config(Strategy::Tree)));
+    root.broadcast();
+    root.receive(1, unlinked());
+    (0..5).for_each(|_| root.broadcast());
+    let sent = root.take();
+    root.receive(1, acknowledging([&sent[0]]));
+    root.receive(1, showing([]));
+    assert_eq!(sequences(&root.take()), [2]);
+}
+
+#[test]
+fn the_answer_to_a_digest_waits_while_new_values_fill_the_link() {
+    let mut root = Dialogue::in_star(0, 2, Config { only_frames: true, ..unpaced() });
+    root.broadcast();
+    let first = root.take_one();
+    root.acknowledge(&first);
+    let mut answers_after = |letter: &str| {
+        root.give(Input::Broadcast(payload(&letter.repeat(64 << 10))));
+        root.receive(1, showing([]));
+        receivers(&root.take_if(|sent| !sent.is_on_link())).len()
+    };
+    // The first of these fills the link, and the second waits.
+    assert_eq!([answers_after("a"), answers_after("b")], [1, 0]);
+}
+
+/// The tree probably brings the value meanwhile, and a second copy of a large value is expensive.
+#[test]
+fn a_large_value_goes_out_for_a_digest_only_after_a_whole_interval_or_after_a_failure() {
+    let offered = |strategy, size, event: fn(&mut Dialogue)| {
+        let mut leaf = Dialogue::in_star(3, 5, config(strategy));
+        leaf.wait_in_agreement(500);
+        leaf.give(Input::Broadcast(payload(&"x".repeat(size))));
+        leaf.take().iter().for_each(|sent| leaf.acknowledge(sent));
+        event(&mut leaf);
+        leaf.take();
+        leaf.receive(4, showing([]));
+        leaf.take().iter().any(Sent::has_rumors)
+    };
+    assert!(!offered(Strategy::Hybrid, 1_024, |leaf| leaf.wait_in_agreement(1_000)));
+    assert!(offered(Strategy::Hybrid, 1_024, |leaf| leaf.wait_in_agreement(2_000)));
+    assert!(offered(Strategy::Hybrid, 1_024, |leaf| leaf.give(Input::Unreachable(NodeId(2)))));
+    assert!(offered(Strategy::Hybrid, 1_023, |_| ()));
+    assert!(offered(Strategy::Tree, 1_024, |_| ()), "no round would bring it");
 }

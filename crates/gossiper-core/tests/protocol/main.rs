@@ -1,15 +1,20 @@
 //! The protocol: what a node says and does, alone and in a cluster. It is one program, because
 //! linking takes longer than running.
 
+mod acknowledgements;
 mod agreement;
 mod borders;
 mod calls;
+mod crossings;
 mod determinism;
+mod dialogue;
+mod digests;
 mod exchange;
 mod failures;
 mod flow;
 mod forgotten;
 mod growth;
+mod history;
 mod hosts;
 mod kept;
 mod ledger;
@@ -17,6 +22,7 @@ mod link;
 mod membership;
 mod memory;
 mod mixed;
+mod pace;
 mod payloads;
 mod plain;
 mod properties;
@@ -32,6 +38,7 @@ mod route;
 mod spread;
 #[path = "../support/mod.rs"]
 mod support;
+mod suspects;
 mod transfer;
 mod trees;
 mod unshared;
