@@ -29,3 +29,18 @@ impl Sub for Instant {
         Duration::from_nanos(self.0.saturating_sub(rhs.0))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arithmetic_saturates() {
+        let later = Instant(5) + Duration::from_nanos(2);
+        assert_eq!(
+            (later - Instant(5), Instant(5) - later),
+            (Duration::from_nanos(2), Duration::ZERO)
+        );
+        assert_eq!(later + Duration::MAX, Instant(u64::MAX));
+    }
+}

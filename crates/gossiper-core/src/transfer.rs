@@ -303,4 +303,60 @@ mod tests {
     fn on_a_long_path_one_quick_answer_does_not_shrink_the_window() {
         assert!(windows(&[100, 1, 80, 80, 80]).is_sorted_by(|a, b| a < b));
     }
+
+    /// Enough steady answers to bring the window to a size at which it counts as the cause of a delay.
+    const WARM_UP: [u64; 12] = [100; 12];
+
+    /// Returns the window before and after each of the round trips that follow the `earlier` ones.
+    fn steps(earlier: &[u64], trips_ms: &[u64]) -> Vec<(usize, usize)> {
+        let windows = windows(&[earlier, trips_ms].concat());
+        windows[earlier.len() - 1..].windows(2).map(|pair| (pair[0], pair[1])).collect()
+    }
+
+    #[test]
+    fn the_window_settles_where_answers_take_a_little_longer_than_the_fastest() {
+        let change_in_frames = |trip_ms| {
+            let (before, after) = steps(&WARM_UP, &[trip_ms])[0];
+            (after as f64 - before as f64) / WINDOW_MIN as f64
+        };
+        let changes @ [too_fast, fastest, busy, queued, slow] =
+            [1, 100, 130, 150, 300].map(change_in_frames);
+        assert!(busy > 0.0 && queued < 0.0 && slow < queued, "{changes:?}");
+        // So the window at most doubles in one round trip, and it nearly does on an idle path.
+        assert!(too_fast <= 1.0 && fastest > 0.7, "{changes:?}");
+        assert_eq!(windows(&[100; 1_000]).last(), Some(&(8 << 20)));
+    }
+
+    #[test]
+    fn when_the_path_has_become_faster_the_earlier_round_trips_count_as_a_queue() {
+        let (before, after) = steps(&[[400; 20], [100; 20]].concat(), &[400])[0];
+        assert!(after < before);
+    }
+
+    #[test]
+    fn a_few_late_answers_are_a_queue_and_many_at_a_small_window_are_a_slower_path() {
+        let steps = steps(&[100; 40], &[400; 80]);
+        let shrinking = steps.iter().take_while(|(before, after)| after < before);
+        let at_small_window = shrinking.filter(|&&(before, _)| before < FRAME_BYTES_MAX);
+        assert_eq!(at_small_window.count(), SLOW_ANSWERS_MAX, "{steps:?}");
+        assert!(steps.last().is_some_and(|(before, after)| before < after), "{steps:?}");
+    }
+
+    #[test]
+    fn a_settled_window_shrinks_for_a_moment_after_many_round_trips() {
+        let steps = steps(&WARM_UP, &[139; 400]);
+        let drops = steps.iter().zip(0..).filter(|((before, after), _)| after < before);
+        let [(&(before, after), frames)] = Vec::from_iter(drops)[..] else { panic!("{steps:?}") };
+        assert!((before / 5..before / 2).contains(&after), "from {before} to {after}");
+        assert!(frames * WINDOW_MIN > 10 * before, "after {frames} frames");
+    }
+
+    #[test]
+    fn a_first_answer_that_covers_several_frames_does_not_measure_the_path() {
+        let mut transfer = Transfer::new();
+        let id = RumorId { origin: NodeId(0), incarnation: 1, sequence: 1 };
+        transfer.in_flight.extend([(Instant::START, id, WINDOW_START); 2]);
+        transfer.on_digest(|_| true, Instant::START + FIRST_ANSWER, Duration::ZERO);
+        assert_eq!((transfer.trip, transfer.has_room()), (None, true));
+    }
 }

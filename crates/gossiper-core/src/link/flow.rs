@@ -78,3 +78,77 @@ impl Flow {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TOLERATED: Duration = Duration::from_millis(100);
+
+    /// A link on which values keep waiting, with a clock.
+    struct Busy {
+        flow: Flow,
+        now: Instant,
+    }
+
+    impl Busy {
+        fn new() -> Self {
+            Self { flow: Flow::new(256 << 10), now: Instant::START }
+        }
+
+        /// Sends two frames, whose answers take so long. Returns the limit after that.
+        fn round_trip(&mut self, ms: u64) -> usize {
+            let (sent, sample) = (self.now, Duration::from_millis(ms));
+            self.now = sent + sample;
+            let before = self.flow.limit;
+            let mut answer = || {
+                self.flow.has_delayed = true;
+                self.flow.on_round_trip(self.now, sent, sample, TOLERATED);
+                self.flow.limit
+            };
+            let limit = answer();
+            assert!(
+                limit == before || answer() == limit,
+                "one round trip has changed the limit twice"
+            );
+            limit
+        }
+    }
+
+    #[test]
+    fn prompt_answers_raise_the_limit_step_by_step_to_its_maximum() {
+        let mut link = Busy::new();
+        let limits = [(); 25].map(|()| link.round_trip(10));
+        assert!(limits.is_sorted_by(|before, after| before <= after && *after < before * 3 / 2));
+        assert_eq!(limits.last(), Some(&(64 << 20)), "{limits:?}");
+    }
+
+    #[test]
+    fn the_limit_grows_once_for_each_time_that_values_have_waited() {
+        let mut link = Busy::new();
+        link.flow.has_delayed = true;
+        let limits = [1, 2].map(|second| {
+            let now = Instant::START + Duration::from_secs(second);
+            link.flow.on_round_trip(now, now, Duration::ZERO, TOLERATED);
+            link.flow.limit
+        });
+        assert_eq!(limits[0], limits[1]);
+    }
+
+    #[test]
+    fn answers_that_have_waited_in_a_queue_lower_the_limit() {
+        let mut link = Busy::new();
+        let limits = [10, 110, 111].map(|ms| link.round_trip(ms));
+        assert!(limits[0] < limits[1] && limits[2] < limits[0], "{limits:?}");
+    }
+
+    #[test]
+    fn a_delay_that_outlasts_the_smallest_limit_counts_as_a_longer_path() {
+        let mut link = Busy::new();
+        link.flow.on_round_trip(link.now, link.now, Duration::from_millis(10), TOLERATED);
+        let limits = [(); 8].map(|()| link.round_trip(300) >> 10);
+        assert_eq!(limits[..5], [256, 128, 64, 32, 32]);
+        // A small limit recovers quickly.
+        assert!(limits[5..].is_sorted() && (100..160).contains(&limits[7]), "{limits:?}");
+    }
+}

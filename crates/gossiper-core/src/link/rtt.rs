@@ -46,4 +46,17 @@ mod tests {
         assert!(ms(199) <= rtt.timeout() && rtt.timeout() <= ms(201), "{rtt:?}");
         assert!(Rtt::with(Some(rtt), ms(1_000)).timeout() > ms(1_000));
     }
+
+    #[test]
+    fn the_timeout_covers_round_trips_that_vary_and_little_more() {
+        let ms = Duration::from_millis;
+        let samples = [100, 300].into_iter().cycle().take(50);
+        let rtt = samples.fold(None, |rtt, sample| Some(Rtt::with(rtt, ms(sample)))).unwrap();
+        assert!(ms(500) < rtt.timeout() && rtt.timeout() < ms(700), "{rtt:?}");
+    }
+
+    #[test]
+    fn an_hour_of_sleep_does_not_make_a_node_wait_for_an_hour() {
+        assert!(Rtt::with(None, Duration::from_secs(3_600)).timeout() < Duration::from_secs(60));
+    }
 }

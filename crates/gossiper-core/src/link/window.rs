@@ -130,4 +130,11 @@ mod tests {
         assert!(window.beyond.len() <= BEYOND_MAX);
         assert_eq!(told(&window), (u64::MAX, alloc::vec![]));
     }
+
+    #[test]
+    fn a_frame_that_is_repeated_or_only_acknowledges_is_no_gap() {
+        let mut window = window(&[1, 2, 2, 1]);
+        window.on_frame(2, 1, false, NOW);
+        assert_eq!((told(&window), window.report_at), ((2, alloc::vec![]), None));
+    }
 }
