@@ -410,6 +410,13 @@ impl Node {
         self.link(peer).on_announced(uplink);
         let frame = Frame { incarnation, uplink, rumors, streams, ..frame };
         self.send(peer, Message::Frame(Box::new(frame)), false);
+        debug_assert!(
+            due == Due::Values
+                || self.links[&peer]
+                    .next(around)
+                    .is_none_or(|(at, next)| next != due || at > self.now),
+            "the node would never stop sending to {peer}: {due:?} is still due after a frame"
+        );
     }
 
     /// Sends a neighbor its values one by one, because it doesn't understand frames or hasn't shown
