@@ -113,10 +113,10 @@ struct Suspect {
 struct Sync {
     /// The neighbor's latest summary.
     told: Option<Summary>,
-    /// The number of the frame that brought it.
-    told_in: u64,
     /// The neighbor's latest uplink.
     uplink: Option<NodeId>,
+    /// The number of the frame that brought that uplink.
+    told_in: u64,
     /// The uplink in the last frame to the neighbor.
     announced: Announced,
     /// The link is in doubt, so a digest must go out.
@@ -287,8 +287,8 @@ impl Link {
         self.health.heard = now;
     }
 
-    /// A frame has arrived on the link. The caller handles its rumors and its digest. `own` is this
-    /// node's incarnation.
+    /// A frame has arrived on the link. The caller handles its rumors, its summary, and its digest.
+    /// `own` is this node's incarnation.
     pub(crate) fn on_frame(
         &mut self,
         now: Instant,
@@ -314,7 +314,6 @@ impl Link {
             heard.is_first = self.sync.told_in == 0;
             self.sync.told_in = frame.number;
             self.sync.uplink = frame.uplink;
-            self.sync.told = Some(frame.summary);
         }
         if let Some(acked) = frame.acked.as_ref().filter(|acked| acked.incarnation == own)
             && let Some((newest, held)) = self.on_acked(acked, rates)
@@ -384,8 +383,7 @@ impl Link {
         self.health.struck = None;
         let is_back = self.health.suspect.take().is_some();
         if is_back {
-            // Other nodes have got these values and pass them on.
-            self.take_undelivered();
+            // Only probes are in flight. Other nodes have got the values, and pass them on.
             self.out.in_flight.clear();
             self.sync.owes_digest = true;
         }
@@ -445,7 +443,6 @@ impl Link {
     /// acknowledged.
     pub(crate) fn suspect(&mut self, now: Instant, rates: &Rates) -> Vec<ValueIx> {
         self.health.suspect = Some(Suspect { since: now, next_probe: now + rates.reorder });
-        self.health.struck = None;
         self.take_undelivered()
     }
 
