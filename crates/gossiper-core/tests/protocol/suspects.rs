@@ -203,3 +203,13 @@ fn another_program_gets_no_empty_sync_in_place_of_a_digest() {
     root.wait(MINUTE);
     assert_eq!(root.plain, []);
 }
+
+#[test]
+fn a_value_that_another_program_has_not_acknowledged_is_repeated_although_nobody_is_a_suspect() {
+    let mut node = Dialogue::new(Bench::new(0, 3, Config::default()));
+    node.bench.give_links(&[(0, 1), (1, 2)]);
+    node.receive_message(2, LATE_ANSWER);
+    node.broadcast();
+    node.wait(750);
+    assert_eq!(node.plain.last(), Some(&(2, Message::Sync { payloads: vec![payload("0")] })));
+}
