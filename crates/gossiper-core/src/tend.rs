@@ -317,6 +317,12 @@ impl Node {
         due.collect()
     }
 
+    /// Whether a link needs attention for this reason, for assertions.
+    fn is_still_due(&self, peer: NodeId, due: Due, around: &Surroundings) -> bool {
+        let next = self.links.get(&peer).and_then(|link| link.next(around));
+        next.is_some_and(|(at, reason)| at <= self.now && reason == due)
+    }
+
     /// Handles a neighbor that hasn't acknowledged something in time.
     fn on_overdue(&mut self, peer: NodeId, around: &Surroundings) {
         let is_given = matches!(self.overlay, Overlay::Given(_));
@@ -334,6 +340,10 @@ impl Node {
         } else {
             self.speak(peer, Due::Overdue, around);
         }
+        debug_assert!(
+            !self.has_budget() || !self.is_still_due(peer, Due::Overdue, around),
+            "the node would never rest: {peer} is still overdue after its time-out"
+        );
     }
 
     fn take_overdue(&mut self, peer: NodeId, around: &Surroundings) -> Option<ValueIx> {
@@ -400,6 +410,10 @@ impl Node {
         }
         let asks = has_digest || due == Due::Overdue;
         let (frame, values) = link.frame(*now, around, asks, has_digest, |value| store.size(value));
+        debug_assert!(
+            due != Due::Ack || has_digest || !values.is_empty() || !frame.asks,
+            "a bare acknowledgement asks {peer} for an answer, so the two would never rest"
+        );
         let values = values.into_iter().filter(|&value| self.store.has(value));
         let rumors =
             values.collect::<Vec<_>>().into_iter().map(|value| self.rumor(value)).collect();
@@ -411,10 +425,7 @@ impl Node {
         let frame = Frame { incarnation, uplink, rumors, streams, ..frame };
         self.send(peer, Message::Frame(Box::new(frame)), false);
         debug_assert!(
-            due == Due::Values
-                || self.links[&peer]
-                    .next(around)
-                    .is_none_or(|(at, next)| next != due || at > self.now),
+            due == Due::Values || !self.is_still_due(peer, due, around),
             "the node would never stop sending to {peer}: {due:?} is still due after a frame"
         );
     }

@@ -175,6 +175,10 @@ impl Node {
             frames.push(frame);
         }
         drop(lacking);
+        debug_assert!(
+            frames.len() <= 1 || !transfer.in_flight.is_empty(),
+            "the window of {to} counts none of its frames"
+        );
         frames.iter().for_each(|frame| self.note_trouble(frame));
         frames.into_iter().for_each(|frame| self.send_unnumbered(to, frame));
         if !transfer.in_flight.is_empty() {

@@ -326,6 +326,12 @@ impl Link {
             heard.round_trip = Some(sample);
             heard.is_back = self.on_answer();
         }
+        debug_assert!(
+            frame.acked.iter().filter(|acked| acked.incarnation == own).all(|acked| {
+                self.out.in_flight.front().is_none_or(|oldest| oldest.number > acked.upto)
+            }),
+            "an acknowledged frame is still in flight"
+        );
         heard
     }
 
