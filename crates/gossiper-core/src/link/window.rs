@@ -29,7 +29,7 @@ impl Window {
         is_numbered: bool,
         report_at: Instant,
     ) {
-        if is_numbered && number > self.upto {
+        if is_numbered {
             self.beyond.insert(number);
         }
         self.upto = self.upto.max(floor.saturating_sub(1));
