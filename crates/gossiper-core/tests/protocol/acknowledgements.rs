@@ -8,7 +8,7 @@ use crate::dialogue::{
     Dialogue, Sent, acknowledging, only_links, push, receivers, sequences, sign_of_life, times,
     unlinked, unpaced,
 };
-use crate::support::bench::{Bench, agreeing_answer};
+use crate::support::bench::{Bench, agreeing_answer, payload};
 use crate::support::config;
 
 fn leaf() -> Dialogue {
@@ -264,6 +264,24 @@ fn a_lost_copy_does_not_matter_if_the_originals_and_newer_values_have_arrived() 
         assert_eq!(root.awaited(), 0);
         root.expect_silence_for(60_000);
     }
+}
+
+#[test]
+fn a_copy_that_still_waits_for_the_link_does_not_go_out_once_the_original_has_arrived() {
+    let mut root = root();
+    // Only one of these fits into a frame, and a time-out sends two frames.
+    for letter in ["a", "b", "c"] {
+        root.give(Input::Broadcast(payload(&letter.repeat(150_000))));
+    }
+    let first = root.take();
+    root.wait(100);
+    root.receive(1, sign_of_life());
+    root.wait(399);
+    root.bench.after(1, Input::Wakeup);
+    assert!(root.bench.node.is_holding_back());
+    root.receive(1, acknowledging(&first));
+    root.wait(100);
+    assert_eq!(sequences(&root.take()), [0_u64; 0]);
 }
 
 #[test]
