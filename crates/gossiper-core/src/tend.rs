@@ -190,8 +190,8 @@ impl Node {
             self.usual_rtt = Some(Rtt::with(self.usual_rtt, round_trip));
         }
         let is_tested = heard.round_trip.is_some() && self.place.crossings.untested.contains(&from);
-        let may_be_border = heard.is_first && self.overlay.is_far(from);
-        if heard.is_back || heard.has_moved || is_tested || may_be_border {
+        // If a frame outside of the link has shown the restart, a root's first frame isn't a move.
+        if heard.is_back || heard.has_moved || heard.is_first || is_tested {
             self.refresh_place();
         }
     }

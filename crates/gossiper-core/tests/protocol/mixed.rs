@@ -114,3 +114,18 @@ fn an_unknown_neighbor_gets_the_first_values_of_one_input_and_the_others_wait() 
     let sent = frames(leaf.receive(0, Message::Ack { of: MessageId(0) }));
     assert!(matches!(&sent[..], [(0, frame)] if frame.rumors.len() == 50 - pushed), "{sent:?}");
 }
+
+#[test]
+fn a_first_node_that_restarts_as_a_relay_is_the_uplink_whichever_of_its_frames_comes_first() {
+    for numbers in [[1, 0], [0, 1]] {
+        let mut heir = Bench::on_computed_tree(1, 3, config(Strategy::Tree));
+        // A node that names itself as its uplink doesn't relay.
+        let uplink = Some(NodeId(0));
+        heir.receive(0, framed(Frame { incarnation: 8, number: 1, uplink, ..Frame::default() }));
+        assert_eq!(heir.node.uplink(), None);
+        for number in numbers {
+            heir.receive(0, framed(Frame { incarnation: 9, number, ..Frame::default() }));
+        }
+        assert_eq!(heir.node.uplink(), Some(NodeId(0)), "frames {numbers:?}");
+    }
+}
