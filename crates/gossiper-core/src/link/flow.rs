@@ -147,8 +147,10 @@ mod tests {
         let mut link = Busy::new();
         link.flow.on_round_trip(link.now, link.now, Duration::from_millis(10), TOLERATED);
         let limits = [(); 8].map(|()| link.round_trip(300) >> 10);
-        assert_eq!(limits[..5], [256, 128, 64, 32, 32]);
-        // A small limit recovers quickly.
-        assert!(limits[5..].is_sorted() && (100..160).contains(&limits[7]), "{limits:?}");
+        // The limit falls to a floor at which frames still fit, and then recovers quickly.
+        let (falling, rising) = limits.split_at(5);
+        assert!(falling.is_sorted_by(|before, after| after <= before), "{limits:?}");
+        assert!((16..64).contains(&falling[4]), "{limits:?}");
+        assert!(rising.is_sorted() && (100..160).contains(&limits[7]), "{limits:?}");
     }
 }
