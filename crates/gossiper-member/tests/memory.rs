@@ -95,6 +95,17 @@ fn a_start_takes_little_more_than_running_and_the_estimate_is_close() {
     assert_eq!(faults, [""; 0]);
 }
 
+/// Each further decoding or encoding of a change would allocate, too.
+#[test]
+fn a_start_allocates_only_a_few_times_for_each_key() {
+    let (disk, (_, workload)) = (Faulty::new(1, usize::MAX), KEYS[0]);
+    let mut writer = open(&disk);
+    messages(workload).for_each(|(id, it)| writer.add(id, it, now().at));
+    drop(writer);
+    let allocations = measure(|| drop(open(&disk))).count_total;
+    assert!(allocations < 3 * COUNT, "{allocations} allocations for {COUNT} keys");
+}
+
 /// A start lets previews take effect as a joining node does, and has no cache of recent messages to blur the figures.
 #[test]
 fn previews_take_little_more_than_their_keys() {

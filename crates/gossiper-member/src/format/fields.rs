@@ -65,13 +65,36 @@ pub(crate) fn take_number(bytes: &mut &[u8]) -> Option<u64> {
     Some(digits.fold(0, |number, &byte| number << 7 | u64::from(byte & 0x7f)))
 }
 
+/// Like [`Reader::bytes`], for borrowed bytes.
+#[inline]
+pub(crate) fn take_bytes<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let len = usize::try_from(take_number(bytes)?).ok()?;
+    bytes.split_off(..len)
+}
+
+/// Like [`Reader::id`], for borrowed bytes.
+pub(super) fn take_id(bytes: &mut &[u8]) -> Option<RumorId> {
+    let (origin, incarnation) = (NodeId(take_number(bytes)?), take_number(bytes)?);
+    Some(RumorId { origin, incarnation, sequence: take_number(bytes)? })
+}
+
+/// Like [`Reader::field`], for borrowed bytes. A [`Reader`] changes a shared reference count for each byte string.
+#[inline]
+pub(super) fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<Field<&'a [u8]>> {
+    let tag = take_number(bytes)?;
+    if tag & 1 == 0 {
+        return Some(Field::Number(tag >> 1, take_number(bytes)?));
+    }
+    Some(Field::Bytes(tag >> 1, take_bytes(bytes).filter(|it| it.len() <= FIELD_MAX)?))
+}
+
 /// A field and its tag.
 #[derive(Debug)]
-pub enum Field {
+pub enum Field<B = Reader> {
     /// A tag and its number.
     Number(u64, u64),
     /// A tag and its bytes.
-    Bytes(u64, Reader),
+    Bytes(u64, B),
 }
 
 /// Reads untrusted bytes. It never panics, and it allocates nothing.

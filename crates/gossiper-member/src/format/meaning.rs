@@ -8,8 +8,12 @@ use gossiper_core::RumorId;
 use siphasher::sip::SipHasher13;
 use siphasher::sip128::{self, Hasher128 as _};
 
-use crate::format::fields::{Field, Malformed, Reader, put, put_ids, put_with};
+use crate::format::fields::{Field, Malformed, put, put_ids, put_with, take_field, take_id};
 use crate::model::numbers::Version;
+
+mod subject;
+
+pub(crate) use subject::Subject;
 
 /// The [format](crate::format::record::FORMAT) of messages with a meaning.
 pub const MEANINGS: u64 = 2;
@@ -158,6 +162,11 @@ impl Digest {
         }
         Self(hasher.finish128().as_bytes())
     }
+
+    /// Stands for the idempotency key of a [message](Meaning::Request).
+    pub(crate) fn of_request(topic: &str, name: &str) -> Self {
+        Self::of(&[topic, name])
+    }
 }
 
 impl<V> Meaning<V> {
@@ -186,7 +195,7 @@ impl<V> Meaning<V> {
         match self {
             Self::Value { extras, .. } => extras.attempt,
             Self::Request { name, hash, .. } => {
-                Some(Attempt { key: Digest::of(&[topic, name]), hash: *hash })
+                Some(Attempt { key: Digest::of_request(topic, name), hash: *hash })
             }
             Self::Clear { .. } => None,
         }
@@ -344,11 +353,19 @@ impl Meaning {
     /// # Errors
     ///
     /// If they are malformed.
-    pub fn decode(mut fields: Reader) -> Result<Option<Self>, Malformed> {
+    pub fn decode(fields: &[u8]) -> Result<Option<Self>, Malformed> {
+        Self::decode_with(fields, |name| name.into())
+    }
+
+    /// The same for a caller that has its own copy of the key, or of the idempotency key.
+    pub(crate) fn decode_with(
+        mut fields: &[u8],
+        own: impl FnOnce(&str) -> Arc<str>,
+    ) -> Result<Option<Self>, Malformed> {
         let (mut version, mut lifetime_ms, mut guards_ms, mut hash) = (Version(0), None, 0, 0);
         let (mut main, mut extras, mut removed) = (None, Extras::default(), Vec::new());
         while !fields.is_empty() {
-            match fields.field()? {
+            match take_field(&mut fields).ok_or(Malformed)? {
                 Field::Number(tag::VERSION, number) => version = Version(number),
                 Field::Number(tag::LIFETIME, number) => lifetime_ms = Some(number),
                 Field::Number(tag::GUARDS, number) => guards_ms = number,
@@ -361,24 +378,22 @@ impl Meaning {
                 field => _ = extras.take(field),
             }
         }
+        let text = |bytes| str::from_utf8(bytes).map_err(|_| Malformed);
         Ok(Some(match main {
             None => return Ok(None),
             Some((tag::KEY, key)) => {
-                let key = str::from_utf8(&key.0).map_err(|_| Malformed)?.into();
-                Self::Value { key, version, lifetime_ms, guards_ms, extras }
+                Self::Value { key: own(text(key)?), version, lifetime_ms, guards_ms, extras }
             }
-            Some((tag::REQUEST, name)) => {
-                Self::Request { name: name.text()?.into(), hash, removed }
-            }
+            Some((tag::REQUEST, name)) => Self::Request { name: own(text(name)?), hash, removed },
             Some((_, ids)) => Self::Clear { upto: take_ids(ids)?, version },
         }))
     }
 }
 
-fn take_ids(mut list: Reader) -> Result<Vec<RumorId>, Malformed> {
+fn take_ids(mut list: &[u8]) -> Result<Vec<RumorId>, Malformed> {
     let mut ids = Vec::new();
     while !list.is_empty() {
-        ids.push(list.id()?);
+        ids.push(take_id(&mut list).ok_or(Malformed)?);
     }
     Ok(ids)
 }
@@ -407,24 +422,26 @@ impl Extras {
         }
     }
 
-    fn take(&mut self, field: Field) -> Result<(), Malformed> {
+    /// Returns `None` if the field is malformed.
+    fn take(&mut self, field: Field<&[u8]>) -> Option<()> {
         match field {
-            Field::Bytes(tag::REPLACES, id) if id.is_empty() => {
-                self.replaces = Some(Replaced::Nothing);
+            Field::Bytes(tag::REPLACES, []) => self.replaces = Some(Replaced::Nothing),
+            Field::Bytes(tag::REPLACES, mut id) => {
+                self.replaces = Some(Replaced::Change(take_id(&mut id)?));
             }
-            Field::Bytes(tag::REPLACES, mut id) => self.replaces = Some(Replaced::Change(id.id()?)),
             Field::Number(tag::GENERATION, generation) => self.generation = Some(generation),
             Field::Number(tag::EXPIRED, ttl_ms) => self.expired_ttl_ms = NonZeroU64::new(ttl_ms),
             Field::Number(tag::CHECKSUM, sum) => {
                 self.checksum = sum.try_into().ok().and_then(NonZeroU32::new);
             }
-            Field::Bytes(tag::ATTEMPT, mut bytes) => {
-                let (key, hash) = (Digest(bytes.array()?), u64::from_le_bytes(bytes.array()?));
-                self.attempt = Some(Attempt { key, hash });
+            Field::Bytes(tag::ATTEMPT, bytes) => {
+                let (&key, rest) = bytes.split_first_chunk()?;
+                let hash = u64::from_le_bytes(*rest.first_chunk()?);
+                self.attempt = Some(Attempt { key: Digest(key), hash });
             }
             _ => {}
         }
-        Ok(())
+        Some(())
     }
 }
 
@@ -456,7 +473,7 @@ mod tests {
             extras.checksum = Some(NonZeroU32::MAX);
             let fields = meaning.encode();
             assert_eq!(fields.len() - meaning.number_bytes() as usize, 3, "only the key is left");
-            assert_eq!(Meaning::decode(Reader(fields.into())), Ok(Some(meaning)));
+            assert_eq!(Meaning::decode(&fields), Ok(Some(meaning)));
         }
     }
 
@@ -466,6 +483,6 @@ mod tests {
         let mut fields = value.encode();
         put_with(&mut fields, tag::REPLACES, |out| out.push(0x80));
         put_with(&mut fields, tag::ATTEMPT, |out| out.push(1));
-        assert_eq!(Meaning::decode(Reader(fields.into())), Ok(Some(value)));
+        assert_eq!(Meaning::decode(&fields), Ok(Some(value)));
     }
 }

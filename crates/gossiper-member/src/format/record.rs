@@ -10,8 +10,10 @@ use crate::model::time::WallTime;
 
 mod bare;
 mod channel;
+mod operation;
 
 pub use channel::{Lifetime, Predecessor, ShortLived, ShortLivedBatch};
+pub(crate) use operation::{Layout, Operation};
 
 /// The longest name of a topic, in bytes. Its length takes one byte.
 pub const TOPIC_BYTES_MAX: usize = 255;
@@ -211,9 +213,7 @@ impl Record {
 
     /// Its operation on the topic. A plain message has none.
     pub fn meaning(&self) -> Option<Meaning> {
-        let extras = (self.format() >= MEANINGS).then(|| self.checked_extras())?;
-        let fields = extras.payload_start - extras.fields_len..extras.payload_start;
-        Meaning::decode(Reader(self.0.slice(fields))).ok()?
+        self.operation()?.meaning()
     }
 
     /// The bytes that the application has published.
@@ -240,15 +240,23 @@ impl Record {
 
     #[inline]
     fn extras(&self) -> Result<Extras, Malformed> {
-        let time = self.time();
-        let start = self.topic_end() + TIME_BYTES;
-        let extras = Extras { previous: None, format: 0, fields_len: 0, payload_start: start };
-        if time & (FOLLOWS | FIELDS) == 0 { Ok(extras) } else { self.read_extras(time, extras) }
+        Self::extras_in(&self.0, self.time(), self.topic_end() + TIME_BYTES)
     }
 
-    fn read_extras(&self, time: u64, mut extras: Extras) -> Result<Extras, Malformed> {
+    /// Reads what follows the time, which ends at `start`.
+    #[inline]
+    fn extras_in(bytes: &[u8], time: u64, start: usize) -> Result<Extras, Malformed> {
+        let extras = Extras { previous: None, format: 0, fields_len: 0, payload_start: start };
+        if time & (FOLLOWS | FIELDS) == 0 {
+            Ok(extras)
+        } else {
+            Self::read_extras(bytes, time, extras)
+        }
+    }
+
+    fn read_extras(bytes: &[u8], time: u64, mut extras: Extras) -> Result<Extras, Malformed> {
         // Nearly every method comes here, and a `Reader` would change the shared reference count.
-        let mut rest = &self.0[extras.payload_start..];
+        let mut rest = &bytes[extras.payload_start..];
         if time & FOLLOWS != 0 {
             let mut number = || rest.try_get_u64_le().map_err(|_| Malformed);
             extras.previous = Some(Previous { incarnation: number()?, sequence: number()? });
@@ -262,7 +270,7 @@ impl Record {
                 return Err(Malformed);
             }
         }
-        extras.payload_start = self.0.len() - rest.len();
+        extras.payload_start = bytes.len() - rest.len();
         Ok(extras)
     }
 

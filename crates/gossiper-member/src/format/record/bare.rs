@@ -1,6 +1,6 @@
 //! The record that remains of an expired value.
 
-use super::Record;
+use super::{Layout, Record};
 use crate::format::fields::put;
 use crate::format::meaning::{MEANINGS, Meaning, number_len};
 
@@ -31,15 +31,20 @@ impl Record {
     /// The size of the [bare](Self::bare) form, if the message has this meaning and is a value with a TTL or bare.
     /// Otherwise it is 0. The payload may be cut off.
     pub(crate) fn bare_len(&self, meaning: Option<&Meaning>) -> u32 {
-        let Some(meaning) = meaning else { return 0 };
+        meaning.and_then(|meaning| Some(self.operation()?.layout.bare_len(meaning))).unwrap_or(0)
+    }
+}
+
+impl Layout {
+    /// See [`Record::bare_len`].
+    pub(crate) fn bare_len(self, meaning: &Meaning) -> u32 {
         let Some(numbers) = meaning.bare_fields() else {
-            return if meaning.is_bare() { self.payload_start() as u32 } else { 0 };
+            return if meaning.is_bare() { self.payload_start } else { 0 };
         };
         let added: u32 = numbers.iter().map(|&(_, number)| 1 + number_len(number)).sum();
-        let extras = self.checked_extras();
-        let old_len = extras.fields_len as u64;
+        let old_len = u64::from(self.fields_len);
         let prefix_grows = number_len(old_len + u64::from(added)) - number_len(old_len);
-        extras.payload_start as u32 + added + prefix_grows
+        self.payload_start + added + prefix_grows
     }
 }
 

@@ -6,8 +6,8 @@ use bytes::{Buf as _, Bytes};
 use gossiper_core::{NodeId, RumorId};
 use smallvec::SmallVec;
 
-use crate::format::meaning::{MEANINGS, Meaning};
-use crate::format::record::{Lifetime, Record};
+use crate::format::meaning::MEANINGS;
+use crate::format::record::{Lifetime, Operation, Record};
 use crate::model::numbers::{Offset, Position};
 use crate::model::time::WallTime;
 use crate::store::{Location, Store};
@@ -20,7 +20,7 @@ use crate::store::{Location, Store};
 /// | 8 | position, or 0 if the message is hidden |
 /// | 8, 8, 8 | origin, incarnation, sequence |
 const MESSAGE: u8 = 16;
-/// The same with a [`Meaning`]. Version 0.2 would let values expire, so it must refuse the folder.
+/// The same with a [`Meaning`](crate::format::meaning::Meaning). Version 0.2 would let values expire, so it must refuse the folder.
 const MEANINGFUL: u8 = 128;
 /// The same for a [preview](super::previews), which has no position. Earlier versions skip it.
 pub(crate) const PREVIEW: u8 = 17;
@@ -94,10 +94,8 @@ pub struct Head<'a> {
     pub topic: &'a str,
     /// By its publisher's clock.
     pub published: WallTime,
-    /// Its operation on the topic.
-    pub meaning: Option<Meaning>,
-    /// The size of its [bare](Record::bare) form, if it is a value with a TTL.
-    pub bare_bytes: u32,
+    /// Its operation on the topic. Only those who need the operation decode it.
+    pub(super) operation: Option<Operation<'a>>,
     /// How long it lives, if it is short-lived.
     pub lifetime: Option<Lifetime>,
 }
@@ -105,14 +103,9 @@ pub struct Head<'a> {
 impl<'a> Head<'a> {
     /// Later versions may have other kinds of entries.
     pub fn decode(kind: u8, mut head: &'a [u8]) -> Option<Self> {
-        let (meaning, bare_bytes) = match kind {
-            MESSAGE => (None, 0),
-            MEANINGFUL | PREVIEW => {
-                let record = Record::from_bytes(Bytes::copy_from_slice(head.get(NUMBERS_BYTES..)?));
-                let meaning = record.as_ref().ok().and_then(Record::meaning);
-                let bare_bytes = record.map_or(0, |record| record.bare_len(meaning.as_ref()));
-                (meaning, bare_bytes)
-            }
+        let operation = match kind {
+            MESSAGE => None,
+            MEANINGFUL | PREVIEW => Operation::in_head(head.get(NUMBERS_BYTES..)?),
             _ => return None,
         };
         let (topic, time_ms) = Record::topic_and_time(head.get(NUMBERS_BYTES..)?)?;
@@ -127,8 +120,7 @@ impl<'a> Head<'a> {
             id,
             topic,
             published: WallTime(time_ms as i64),
-            meaning,
-            bare_bytes,
+            operation,
             lifetime,
         })
     }

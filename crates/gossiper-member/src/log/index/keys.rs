@@ -11,7 +11,7 @@ use gossiper_core::RumorId;
 
 use super::age::{Due, Needed, Second};
 use super::messages::Messages;
-use super::packed::{PackedNames, PackedSet};
+use super::packed::{PackedNames, PackedSet, Unsorted};
 use super::space::Pinned;
 use super::topics::garbage::Garbage;
 use crate::format::meaning::IS_CRC;
@@ -22,7 +22,8 @@ pub(crate) mod renewals;
 mod values;
 
 use renewals::Content;
-use values::{Named, Values};
+pub(super) use values::Named;
+use values::Values;
 
 /// Each step of the search for old tombstones skips one part in so many of those that stay.
 const SWEEP_PARTS: usize = 64;
@@ -303,7 +304,9 @@ impl Keys {
 
     /// The current value that took effect at a position.
     pub(crate) fn value_since(&self, since: Position) -> Option<(&Arc<str>, &Value)> {
-        self.values.get(&self.by_position.get(&since)?.1).map(|Named(key, value)| (key, value))
+        let named = self.values.get(&self.by_position.get(&since)?.1);
+        debug_assert!(named.is_some(), "a start reads no value that it has parked");
+        named.map(|Named(key, value)| (key, value))
     }
 
     /// Sets the state of a key, unless the key has a change that `stays`. Whichever change wins is then needed for as long as
@@ -401,17 +404,20 @@ impl Keys {
         }
     }
 
-    /// Lets a start add many values without sorting each in. The caller must not read the values in order until
-    /// [`restore_order`](Self::restore_order).
-    pub(crate) fn suspend_order(&mut self, expected_keys: &mut usize) {
-        self.values.suspend_order(expected_keys);
+    /// Takes out a key's value, which still counts. Only a start does that, and it reads no value that it has parked.
+    pub(super) fn park(&mut self, key: &str) -> Option<Named> {
+        self.values.park(key)
     }
 
-    pub(crate) fn restore_order(&mut self) {
-        self.values.restore_order();
+    pub(super) fn unpark(&mut self, value: Named) {
+        self.values.unpark(value);
     }
 
-    /// All keys: first the values, and then the tombstones. During a replay, the values are in no order.
+    pub(super) fn unpark_all(&mut self, values: Unsorted<Named>) {
+        self.values.unpark_all(values);
+    }
+
+    /// All keys: first the values, and then the tombstones.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, Key)> {
         let values = self.values.iter().map(|Named(key, value)| (&**key, Key::Value(*value)));
         values.chain(self.tombstones.iter().map(|(key, it)| (key, Key::Tombstone(*it))))

@@ -21,15 +21,19 @@ use super::queue::Queue;
 use super::sources::Sources;
 use super::topic::{Discarded, Lists, Shown, Topic};
 use super::{Index, Log};
-use crate::format::meaning::Meaning;
+use crate::format::meaning::{Meaning, Subject};
 use crate::model::numbers::{Offset, Position};
 use crate::model::ranges::{Ranges, stream_of};
 use crate::model::time::WallTime;
 use crate::store::Location;
 
+mod key_names;
+mod parking;
 mod spool;
 
-use spool::{KeyNames, Spool, Spooled};
+use key_names::KeyNames;
+use parking::Parking;
+use spool::{Packer, Spool, Spooled};
 
 /// Collects what is on disk.
 #[derive(Debug, Default)]
@@ -43,6 +47,7 @@ pub struct Loader {
     topic_numbers: HashMap<Arc<str>, usize>,
     last_topic: usize,
     keys: KeyNames,
+    packer: Packer,
     /// See [`Messages`].
     delayed: PackedSet<(Position, Offset)>,
     /// The offsets of the hidden messages.
@@ -105,15 +110,17 @@ impl Loader {
             return;
         };
         self.hidden.remove(&offset);
-        if head.meaning.as_ref().is_some_and(Meaning::changes_keys) {
-            self.coverage.add_change(id);
-        }
         if position != offset.position() {
             self.delayed.add((position, offset));
             self.shown.add((offset, ()));
         }
         let topic = self.number_of(head.topic);
-        self.topics[topic].1.add(position, head, record_bytes(place), &mut self.keys);
+        let (packed, subject) =
+            self.packer.pack(position, &head, record_bytes(place), &mut self.keys);
+        self.topics[topic].1.add(position, packed);
+        if matches!(subject, Some(Subject::Key(_) | Subject::Topic)) {
+            self.coverage.add_change(id);
+        }
     }
 
     fn add_slot(&mut self, offset: Offset, place: Location, id: RumorId) {
@@ -164,7 +171,7 @@ impl Loader {
         each_visible: impl FnMut(RumorId),
     ) -> (Index, Vec<Offset>) {
         drop((self.topic_numbers, self.shown));
-        self.keys.close();
+        let mut parking = Parking::new(self.keys.close());
         let mut surplus = self.surplus;
         if !self.slots.iter_from(0).is_sorted_by(|slot, next| slot.offset < next.offset) {
             // Messages that have moved or were hidden are there more than once. The last entry counts.
@@ -209,7 +216,7 @@ impl Loader {
                 index.change_topic(&name, times.now, |topic, _| topic.removed = removed);
                 index.topics.set_noted(&name, true);
             }
-            let (passed, mut expected_keys) = (expiry.passed.get(&*name), spool.new_keys);
+            let passed = expiry.passed.get(&*name);
             index.change_topic(&name, times.now, |topic, fx| {
                 for head in spool.drain(&mut self.keys) {
                     let Spooled {
@@ -218,6 +225,7 @@ impl Loader {
                         bytes,
                         bare_bytes,
                         meaning,
+                        key,
                         attempt,
                         lifetime,
                     } = head;
@@ -237,21 +245,24 @@ impl Loader {
                         lifetime,
                     };
                     let was_passed = passed.is_some_and(|it| it.overlaps(position.0, position.0));
+                    if let Some((number, _)) = key {
+                        parking.unpark(number, topic);
+                    } else if matches!(shown.meaning, Some(Meaning::Clear { .. })) {
+                        parking.unpark_all(topic);
+                    }
                     topic.replay(shown, was_passed, times, fx);
+                    if let Some((number, key)) = key {
+                        parking.park(number, &key, topic);
+                    }
                     if note.is_none() && position <= newest.position() {
                         topic.restore_implied_loss(position);
                     }
-                    if let Some(keys) = topic.keys_mut() {
-                        keys.suspend_order(&mut expected_keys);
-                    }
                 }
-                if let Some(keys) = topic.keys_mut() {
-                    keys.restore_order();
-                }
+                parking.unpark_all(topic);
                 restore_losses(topic, expiry.origins.remove(&*name));
             });
         }
-        drop(self.keys);
+        drop((self.keys, parking));
         while !index.topics.garbage.is_empty() {
             index.topics.garbage.step(&mut index.messages, &mut index.attempts);
         }

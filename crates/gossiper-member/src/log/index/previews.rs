@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::{array, mem};
 
-use bytes::Bytes;
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 
 use super::Log;
@@ -19,7 +18,7 @@ use super::entry::{Entry, Head};
 use super::messages::{OVERHEAD_BYTES, Stored};
 use super::topic::Shown;
 use super::topics::wake;
-use crate::format::fields::{Reader, put_bytes, put_number, take_number};
+use crate::format::fields::{put_bytes, put_number, take_number};
 use crate::format::meaning::{Meaning, hash};
 use crate::format::record::Record;
 use crate::model::numbers::{Offset, Position};
@@ -47,8 +46,9 @@ pub(crate) struct Preview {
 impl Preview {
     /// Returns `None` if the message changes no keys. Previews of one topic share its name with the `last`.
     pub(crate) fn new(head: Head<'_>, bytes: u32, last: Option<&Self>) -> Option<Self> {
-        let Head { offset, id, topic, published, meaning, bare_bytes, .. } = head;
-        let mut meaning = meaning?;
+        let Head { offset, id, topic, published, operation, .. } = head;
+        let mut meaning = operation?.meaning()?;
+        let bare_bytes = operation?.layout.bare_len(&meaning);
         let key = match &mut meaning {
             Meaning::Value { key, .. } => mem::take(key),
             Meaning::Clear { .. } => Arc::default(),
@@ -94,8 +94,7 @@ impl Preview {
 
     fn meaning(&self) -> Option<Meaning> {
         let (name, fields) = self.key_and_fields();
-        let mut meaning =
-            Meaning::decode(Reader(Bytes::copy_from_slice(fields))).expect("`new` has encoded it");
+        let mut meaning = Meaning::decode(fields).expect("`new` has encoded it");
         if let Some(Meaning::Value { key, .. }) = &mut meaning {
             *key = String::from_utf8_lossy(name).into();
         }
@@ -122,10 +121,9 @@ impl Preview {
     /// The same for a message in memory.
     pub(crate) fn of(entry: &Entry, last: Option<&Self>) -> Option<Self> {
         let Entry { offset, position, id, ref record } = *entry;
-        let (topic, published, meaning) = (record.topic(), record.published(), record.meaning());
-        let bare_bytes = record.bare_len(meaning.as_ref());
-        let head =
-            Head { offset, position, id, topic, published, meaning, bare_bytes, lifetime: None };
+        let (topic, published, operation) =
+            (record.topic(), record.published(), record.operation());
+        let head = Head { offset, position, id, topic, published, operation, lifetime: None };
         Self::new(head, record.as_bytes().len() as u32, last)
     }
 

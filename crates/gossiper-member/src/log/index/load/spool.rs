@@ -1,27 +1,38 @@
 //! Keeps the heads of visible messages in little memory, from the scan of the folder until the replay.
 //!
 //! A node must be able to start in the memory that it has run in. So a head takes less here than its message will take
-//! in the index, and the replay frees the heads as it goes.
+//! in the index, and the replay frees the heads as it goes. The fields of an operation stay as they are on disk, and only the
+//! replay decodes them. A number stands for a key, and a digest for an idempotency key, because both can be a kilobyte long.
 
-use std::collections::BTreeMap;
-use std::hash::BuildHasher as _;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::collections::binary_heap::PeekMut;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{iter, mem};
 
-use foldhash::fast::RandomState;
-use hashbrown::HashTable;
-
-use crate::format::fields::{Malformed, Reader, put_bytes, put_number};
-use crate::format::meaning::{Attempt, Digest, Meaning};
-use crate::format::record::Lifetime;
+use super::key_names::{KeyNames, KeyNumber};
+use crate::format::fields::{put_bytes, put_number, take_bytes, take_number};
+use crate::format::meaning::{Attempt, Digest, Meaning, Subject};
+use crate::format::record::{Layout, Lifetime};
 use crate::log::index::entry::Head;
-use crate::log::index::queue::Queue;
 use crate::model::numbers::Position;
 use crate::model::time::WallTime;
 
 /// The most bytes in a run, unless it has only one head.
 const RUN_BYTES: usize = if cfg!(test) { 256 } else { 16 << 10 };
+
+/// The kinds of heads, and what follows the position, the time, the size, and the kind of each.
+mod kind {
+    /// Its lifetime plus 1, or 0.
+    pub(super) const PLAIN: u64 = 0;
+    /// The number of its key, its layout, and its fields.
+    pub(super) const KEY: u64 = 1;
+    /// The digest of its idempotency key, and its fields.
+    pub(super) const REQUEST: u64 = 2;
+    /// Its fields.
+    pub(super) const TOPIC: u64 = 3;
+}
 
 /// A head, as the replay gets it. See [`Shown`](crate::log::index::topic::Shown).
 pub(super) struct Spooled {
@@ -30,91 +41,149 @@ pub(super) struct Spooled {
     pub(super) bytes: u32,
     pub(super) bare_bytes: u32,
     pub(super) meaning: Option<Meaning>,
+    /// The key that it changes.
+    pub(super) key: Option<(KeyNumber, Arc<str>)>,
     pub(super) attempt: Option<Attempt>,
     pub(super) lifetime: Option<Lifetime>,
 }
 
-/// Gives keys numbers, so that the changes of a key share its name with each other and with the index.
+/// Packs one head after the other, in the same memory.
 #[derive(Debug, Default)]
-pub(super) struct KeyNames {
-    /// Each name, and how many heads have it.
-    names: Queue<(Arc<str>, usize)>,
-    /// The hash and the number of each name. With the hashes, the table can grow without reading the names.
-    numbers: HashTable<(u32, u32)>,
-    hasher: RandomState,
+pub(super) struct Packer {
+    packed: Vec<u8>,
+    fields: Vec<u8>,
 }
 
-impl KeyNames {
-    fn add(&mut self, key: Arc<str>) -> u32 {
-        // The table uses both ends of a hash.
-        let widen = |hash: u32| u64::from(hash) << 32 | u64::from(hash);
-        let (hash, next) = (self.hasher.hash_one(&key) as u32, self.names.len() as u32);
-        let is_same = |it: &(u32, u32)| it.0 == hash && self.names[it.1 as usize].0 == key;
-        let entry = self.numbers.entry(widen(hash), is_same, |it| widen(it.0));
-        let (_, number) = *entry.or_insert((hash, next)).get();
-        if number == next {
-            self.names.push_back((key, 0));
+impl Packer {
+    /// Packs the head of a message with so many bytes. Also returns what its operation is about.
+    pub(super) fn pack<'a>(
+        &mut self,
+        position: Position,
+        head: &Head<'a>,
+        bytes: u32,
+        keys: &mut KeyNames,
+    ) -> (&[u8], Option<Subject<'a>>) {
+        let Self { packed, fields } = self;
+        packed.clear();
+        fields.clear();
+        put_numbers(packed, [position.0, head.published.0 as u64, bytes.into()]);
+        let subject = head.operation.and_then(|it| Subject::split_off(it.fields, fields));
+        match subject.zip(head.operation.map(|it| it.layout)) {
+            None => {
+                put_numbers(
+                    packed,
+                    [kind::PLAIN, head.lifetime.map_or(0, |it| it.ms() as u64 + 1)],
+                );
+                return (packed, None);
+            }
+            Some((Subject::Key(key), Layout { fields_len, payload_start })) => {
+                let number = keys.add(key).0;
+                put_numbers(
+                    packed,
+                    [kind::KEY, number.into(), fields_len.into(), payload_start.into()],
+                );
+            }
+            Some((Subject::Request(name), _)) => {
+                put_number(packed, kind::REQUEST);
+                packed.extend(Digest::of_request(head.topic, name).0);
+            }
+            Some((Subject::Topic, _)) => put_number(packed, kind::TOPIC),
         }
-        self.names[number as usize].1 += 1;
-        number
-    }
-
-    /// No more keys will be added.
-    pub(super) fn close(&mut self) {
-        self.numbers = HashTable::new();
-    }
-
-    fn take(&mut self, number: u64) -> Arc<str> {
-        let (name, count) = &mut self.names[number as usize];
-        *count -= 1;
-        if *count == 0 { mem::take(name) } else { name.clone() }
+        put_bytes(packed, fields);
+        (packed, subject)
     }
 }
 
-/// The encoded heads of one topic, in the order of writing. Positions rise within each run, and fall between two runs
+fn put_numbers<const N: usize>(out: &mut Vec<u8>, numbers: [u64; N]) {
+    numbers.into_iter().for_each(|number| put_number(out, number));
+}
+
+/// Reads the rest of a head, after its position.
+fn unpack(position: Position, run: &mut &[u8], keys: &mut KeyNames) -> Option<Spooled> {
+    let mut head = Spooled {
+        position,
+        published: WallTime(take_number(run)? as i64),
+        bytes: take_number(run)? as u32,
+        bare_bytes: 0,
+        meaning: None,
+        key: None,
+        attempt: None,
+        lifetime: None,
+    };
+    match take_number(run)? {
+        kind::PLAIN => {
+            let ms = take_number(run)?.checked_sub(1);
+            head.lifetime = ms.map(|ms| Lifetime::new(Duration::from_millis(ms)));
+        }
+        kind::KEY => {
+            let mut next = || take_number(run).map(|number| number as u32);
+            let number = KeyNumber(next()?);
+            let layout = Layout { fields_len: next()?, payload_start: next()? };
+            let key = keys.take(number);
+            head.meaning = Meaning::decode_with(take_bytes(run)?, |_| key.clone()).ok()?;
+            let meaning @ Meaning::Value { extras, .. } = head.meaning.as_ref()? else {
+                return None;
+            };
+            (head.bare_bytes, head.attempt) = (layout.bare_len(meaning), extras.attempt);
+            head.key = Some((number, key));
+        }
+        kind::REQUEST => {
+            let key = Digest(run.split_off(..size_of::<Digest>())?.try_into().ok()?);
+            head.meaning = Meaning::decode_with(take_bytes(run)?, |_| Arc::default()).ok()?;
+            let Meaning::Request { hash, .. } = *head.meaning.as_ref()? else { return None };
+            head.attempt = Some(Attempt { key, hash });
+        }
+        _ => head.meaning = Meaning::decode(take_bytes(run)?).ok()?,
+    }
+    Some(head)
+}
+
+/// The packed heads of one topic, in the order of writing. Positions rise within each run, and fall between two runs
 /// where compaction has moved entries.
 #[derive(Debug, Default)]
 pub(super) struct Spool {
     runs: Vec<Vec<u8>>,
     last: Position,
-    /// How many names this topic has added to [`KeyNames`]. That estimates its number of keys, which sizes the replay's hash table.
-    pub(super) new_keys: usize,
+}
+
+/// A run during the replay. The run whose next head has the lowest position comes first, and then the run that was written first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Turn {
+    position: Position,
+    number: usize,
+    /// How many bytes are read. They include that position.
+    read: usize,
+    run: Vec<u8>,
+}
+
+impl Turn {
+    /// Returns the next head, and whether it is the last one of the run.
+    fn next(&mut self, keys: &mut KeyNames) -> (Spooled, bool) {
+        let mut rest = &self.run[self.read..];
+        let head = unpack(self.position, &mut rest, keys).expect("the scan has packed it");
+        let next = take_number(&mut rest).map(Position);
+        (self.position, self.read) = (next.unwrap_or(self.position), self.run.len() - rest.len());
+        (head, next.is_none())
+    }
 }
 
 impl Spool {
-    /// Adds the head of a message with so many bytes.
-    pub(super) fn add(
-        &mut self,
-        position: Position,
-        head: Head<'_>,
-        bytes: u32,
-        keys: &mut KeyNames,
-    ) {
-        let mut out = Vec::with_capacity(64);
-        let lifetime = head.lifetime.map_or(0, |it| it.ms() as u64 + 1);
-        for number in [position.0, head.published.0 as u64, bytes.into(), lifetime] {
-            put_number(&mut out, number);
-        }
-        let known_keys = keys.names.len();
-        match head.meaning {
-            None => put_bytes(&mut out, &[]),
-            Some(meaning) => put_meaning(&mut out, meaning, head.topic, head.bare_bytes, keys),
-        }
-        self.new_keys += keys.names.len() - known_keys;
+    /// Adds a [packed](Packer::pack) head.
+    pub(super) fn add(&mut self, position: Position, head: &[u8]) {
         let has_risen = mem::replace(&mut self.last, position) < position;
-        match self.runs.last_mut().filter(|run| has_risen && run.len() + out.len() <= RUN_BYTES) {
+        match self.runs.last_mut().filter(|run| has_risen && run.len() + head.len() <= RUN_BYTES) {
             Some(run) => {
-                if run.capacity() < run.len() + out.len() {
-                    run.reserve_exact((out.len() + run.len() / 4).min(RUN_BYTES - run.len()));
+                if run.capacity() < run.len() + head.len() {
+                    run.reserve_exact((head.len() + run.len() / 4).min(RUN_BYTES - run.len()));
                 }
-                run.extend(out);
+                run.extend_from_slice(head);
             }
             None => {
                 // A topic that has filled one run will probably fill the next, and growing in steps copies each byte five times.
                 let has_filled_a_run = has_risen && !self.runs.is_empty();
                 let mut run =
-                    Vec::with_capacity(if has_filled_a_run { RUN_BYTES } else { out.len() });
-                run.extend(out);
+                    Vec::with_capacity(if has_filled_a_run { RUN_BYTES } else { head.len() });
+                run.extend_from_slice(head);
                 self.runs.reserve_exact(1);
                 self.runs.push(run);
             }
@@ -123,61 +192,26 @@ impl Spool {
 
     /// The heads in the order of their positions. Of several with one position, the last one that was written counts.
     pub(super) fn drain(self, keys: &mut KeyNames) -> impl Iterator<Item = Spooled> {
-        let turn = |(number, mut run): (usize, Reader)| {
-            Some(((Position(run.number().ok()?), number), run))
+        let first_turn = |(number, run): (usize, Vec<u8>)| {
+            let mut rest = &run[..];
+            let position = Position(take_number(&mut rest)?);
+            Some(Reverse(Turn { position, number, read: run.len() - rest.len(), run }))
         };
-        let runs = self.runs.into_iter().map(|run| Reader(run.into()));
-        let mut turns = BTreeMap::from_iter(runs.enumerate().filter_map(turn));
+        let mut turns =
+            BinaryHeap::from_iter(self.runs.into_iter().enumerate().filter_map(first_turn));
         iter::from_fn(move || {
             loop {
-                let ((position, number), mut run) = turns.pop_first()?;
-                let head = take(position, &mut run, keys).expect("the spool has encoded it");
-                turns.extend(turn((number, run)));
-                if turns.first_key_value().is_none_or(|(next, _)| next.0 != position) {
+                let mut turn = turns.peek_mut()?;
+                let (head, is_last) = turn.0.next(keys);
+                if is_last {
+                    drop(PeekMut::pop(turn))
+                } else {
+                    drop(turn)
+                }
+                if turns.peek().is_none_or(|next| next.0.position != head.position) {
                     return Some(head);
                 }
             }
         })
     }
-}
-
-/// A number stands for a key, and a digest for an idempotency key. Both can be a kilobyte long.
-fn put_meaning(
-    out: &mut Vec<u8>,
-    mut meaning: Meaning,
-    topic: &str,
-    bare_bytes: u32,
-    keys: &mut KeyNames,
-) {
-    let (attempt, mut rest) = (meaning.attempt(topic), Vec::new());
-    match &mut meaning {
-        Meaning::Value { key, .. } => {
-            put_number(&mut rest, keys.add(mem::take(key)).into());
-            put_number(&mut rest, bare_bytes.into());
-        }
-        Meaning::Request { name, .. } => {
-            *name = Arc::default();
-            rest.extend(attempt.expect("each request is an attempt").key.0);
-        }
-        Meaning::Clear { .. } => {}
-    }
-    put_bytes(out, &meaning.encode());
-    out.extend(rest);
-}
-
-fn take(position: Position, run: &mut Reader, keys: &mut KeyNames) -> Result<Spooled, Malformed> {
-    let (published, bytes) = (WallTime(run.number()? as i64), run.number()? as u32);
-    let lifetime = run.number()?.checked_sub(1).map(|ms| Lifetime::new(Duration::from_millis(ms)));
-    let (mut meaning, mut bare_bytes) = (Meaning::decode(Reader(run.bytes()?))?, 0);
-    let attempt = match &mut meaning {
-        Some(Meaning::Value { key, extras, .. }) => {
-            (*key, bare_bytes) = (keys.take(run.number()?), run.number()? as u32);
-            extras.attempt
-        }
-        Some(Meaning::Request { hash, .. }) => {
-            Some(Attempt { key: Digest(run.array()?), hash: *hash })
-        }
-        Some(Meaning::Clear { .. }) | None => None,
-    };
-    Ok(Spooled { position, published, bytes, bare_bytes, meaning, attempt, lifetime })
 }

@@ -1,40 +1,29 @@
 //! Collects many values with names, and sorts them once.
 
-use std::hash::BuildHasher as _;
 use std::{array, mem};
-
-use foldhash::fast::RandomState;
-use hashbrown::HashTable;
 
 use super::{CHUNK_MAX, Filled, Keyed, List, Packed, PackedSet};
 
-/// The values of a [`PackedSet`] while no reader needs their order.
+/// The values of a [`PackedSet`] while no reader needs their order. Each has a *place*, like an item of a `Vec`.
 ///
 /// Among a million names, an insertion into the sorted map misses the processor's cache about twenty times, and moves
-/// kilobytes. Here, it appends a value and looks into a hash table. The chunks are sorted in place and then become those of the
-/// map, so the values never take their memory twice.
+/// kilobytes. Here, it appends a value. The chunks are sorted in place and then become those of the map, so the values never
+/// take their memory twice.
 ///
-/// Invariants: all chunks but the last are full, and none is empty. `places` has the index of each value. Nothing iterates over
-/// `places`, so its random hashes change no result.
+/// Invariant: all chunks but the last are full, and none is empty.
 #[derive(Debug)]
 pub(crate) struct Unsorted<T> {
     chunks: Vec<List<T>>,
-    places: HashTable<u32>,
-    hasher: RandomState,
 }
 
 impl<T> Default for Unsorted<T> {
     fn default() -> Self {
-        Self { chunks: Vec::new(), places: HashTable::new(), hasher: RandomState::default() }
+        Self { chunks: Vec::new() }
     }
 }
 
 fn at<T>(chunks: &[List<T>], place: u32) -> &T {
     &chunks[place as usize / CHUNK_MAX][place as usize % CHUNK_MAX]
-}
-
-fn at_mut<T>(chunks: &mut [List<T>], place: u32) -> &mut T {
-    &mut chunks[place as usize / CHUNK_MAX][place as usize % CHUNK_MAX]
 }
 
 fn swap<T>(chunks: &mut [List<T>], one: u32, other: u32) {
@@ -48,107 +37,61 @@ fn swap<T>(chunks: &mut [List<T>], one: u32, other: u32) {
 }
 
 impl<T: Keyed<Key = str>> Unsorted<T> {
-    /// The table has room for so many names, and grows if more come.
-    pub(crate) fn expecting(names: usize) -> Self {
-        Self { places: HashTable::with_capacity(names), ..Self::default() }
-    }
-
     pub(crate) fn len(&self) -> usize {
-        self.places.len()
+        self.chunks.last().map_or(0, |last| (self.chunks.len() - 1) * CHUNK_MAX + last.len())
     }
 
-    fn place(&self, hash: u64, name: &str) -> Option<u32> {
-        self.places.find(hash, |&place| at(&self.chunks, place).key() == name).copied()
-    }
-
-    pub(crate) fn get(&self, name: &str) -> Option<&T> {
-        Some(at(&self.chunks, self.place(self.hasher.hash_one(name), name)?))
-    }
-
-    /// The caller must not change the name.
-    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut T> {
-        let place = self.place(self.hasher.hash_one(name), name)?;
-        Some(at_mut(&mut self.chunks, place))
-    }
-
-    /// Adds a value, or replaces and returns the value with its name.
-    pub(crate) fn insert(&mut self, value: T) -> Option<T> {
-        let hash = self.hasher.hash_one(value.key());
-        if let Some(place) = self.place(hash, value.key()) {
-            return Some(mem::replace(at_mut(&mut self.chunks, place), value));
-        }
-        if self.places.len() == self.places.capacity() {
-            self.rebuild_places();
-        }
-        if self.chunks.last().is_none_or(|last| last.len() == CHUNK_MAX) {
-            self.chunks.push(List::with_capacity(CHUNK_MAX));
-        }
-        self.chunks.last_mut().expect("there is a chunk now").push(value);
-        self.add_place(hash);
-        None
-    }
-
-    /// Enters the first value that `places` lacks.
-    fn add_place(&mut self, hash: u64) {
-        let Self { chunks, places, hasher } = self;
-        let place = u32::try_from(places.len()).expect("no memory holds four billion keys");
-        places.insert_unique(hash, place, |&it| hasher.hash_one(at(chunks, it).key()));
-    }
-
-    /// Makes room in `places`. A table that grows by itself would exist twice for a moment, and read the names in random order.
-    fn rebuild_places(&mut self) {
-        let count = mem::take(&mut self.places).len();
-        self.places = HashTable::with_capacity(count + count / 2 + CHUNK_MAX);
-        for place in 0..count as u32 {
-            self.add_place(self.hasher.hash_one(at(&self.chunks, place).key()));
+    /// Adds a value whose name no other value has.
+    pub(crate) fn push(&mut self, value: T) {
+        match self.chunks.last_mut() {
+            Some(last) if last.len() < CHUNK_MAX => last.push(value),
+            last => {
+                // Many topics have only one key, so the first chunk grows in steps.
+                let mut chunk = List::with_capacity(if last.is_some() { CHUNK_MAX } else { 1 });
+                chunk.push(value);
+                self.chunks.push(chunk);
+            }
         }
     }
 
-    pub(crate) fn remove(&mut self, name: &str) -> Option<T> {
-        let Self { chunks, places, hasher } = self;
-        let found = places.find_entry(hasher.hash_one(name), |&it| at(chunks, it).key() == name);
-        let (place, _) = found.ok()?.remove();
-        // The last value fills the gap.
-        let last = places.len() as u32;
-        if place != last {
-            let moved = places.find_mut(hasher.hash_one(at(chunks, last).key()), |&it| it == last);
-            *moved.expect("each value has a place") = place;
-            swap(chunks, place, last);
-        }
-        let value = chunks.last_mut()?.pop();
-        chunks.pop_if(|chunk| chunk.is_empty());
+    /// Removes the value at a place. The last value fills the gap.
+    pub(crate) fn swap_remove(&mut self, place: u32) -> T {
+        let last = self.len() as u32 - 1;
+        swap(&mut self.chunks, place, last);
+        let value = self.chunks.last_mut().and_then(List::pop).expect("no chunk is empty");
+        self.chunks.pop_if(|chunk| chunk.is_empty());
         value
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
-        self.chunks.iter().flatten()
-    }
-
     pub(crate) fn sort(self) -> PackedSet<T> {
-        let Self { mut chunks, places, .. } = self;
-        let len = places.len();
-        drop(places);
+        let (len, mut chunks) = (self.len(), self.chunks);
         let mut order = Vec::from_iter((0..len as u32).map(|place| Ranked { part: 0, place }));
         sort_by_name(&mut order, |place| at(&chunks, place).key());
         // The cycles jump at random, and miss the processor's cache less often in this smaller list.
         let mut sources = Vec::from_iter(order.into_iter().map(|it| it.place));
-        // Each cycle of the permutation takes its first value along, until that value has reached its own place.
-        for first in 0..len as u32 {
-            let mut gap = first;
-            loop {
-                let source = mem::replace(&mut sources[gap as usize], gap);
-                if source == first {
-                    break;
-                }
-                swap(&mut chunks, gap, source);
-                gap = source;
-            }
-        }
+        sources.shrink_to_fit();
+        permute(&mut chunks, sources);
         if let Some(last) = chunks.last_mut() {
             last.shrink_to_fit();
         }
         chunks.shrink_to_fit();
         Packed((len > 0).then(|| Box::new(Filled { chunks: chunks.into(), len })))
+    }
+}
+
+/// Moves the value at `sources[place]` to each place.
+fn permute<T>(chunks: &mut [List<T>], mut sources: Vec<u32>) {
+    let mut cycle = Vec::new();
+    for first in 0..sources.len() as u32 {
+        // Each step along a cycle waits for the previous one, but the swaps can wait for the memory together. So they are apart.
+        cycle.clear();
+        let mut place = first;
+        while sources[place as usize] != place {
+            cycle.push(place);
+            place = mem::replace(&mut sources[place as usize], place);
+        }
+        // The cycle takes its first value along, until that value has reached its own place.
+        cycle.windows(2).for_each(|pair| swap(chunks, pair[0], pair[1]));
     }
 }
 
@@ -233,26 +176,22 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_behaves_like_a_map_and_ends_sorted(
-            steps in vec((name(), prop::bool::weighted(0.7)), 0..300),
-            expected in 0..100_usize,
-        ) {
-            let (mut unsorted, mut model) = (Unsorted::expecting(expected), BTreeMap::new());
-            for (number, (name, is_set)) in steps.iter().enumerate() {
-                let (old, expected) = if *is_set {
-                    (unsorted.insert(Entry(name.clone(), number)), model.insert(&**name, number))
+        fn it_behaves_like_a_list_and_ends_sorted(names in vec(name(), 0..300)) {
+            let mut unsorted = Unsorted::<Entry>::default();
+            let mut model = Vec::<(&str, usize)>::new();
+            for (number, name) in names.iter().enumerate() {
+                if let Some(place) = model.iter().position(|it| it.0 == name) {
+                    assert_eq!(unsorted.swap_remove(place as u32).1, model.swap_remove(place).1);
                 } else {
-                    (unsorted.remove(name), model.remove(&**name))
-                };
-                assert_eq!((old.map(|it| it.1), unsorted.len()), (expected, model.len()));
+                    unsorted.push(Entry(name.clone(), number));
+                    model.push((name, number));
+                }
+                assert_eq!(unsorted.len(), model.len());
             }
-            for (name, _) in &steps {
-                assert_eq!(unsorted.get(name).map(|it| &it.1), model.get(&**name));
-            }
-            let sorted = unsorted.sort();
+            let (sorted, model) = (unsorted.sort(), BTreeMap::from_iter(model));
             assert_eq!((sorted.len(), sorted.is_empty()), (model.len(), model.is_empty()));
             assert!(sorted.iter().map(|(name, it)| (name, it.1)).eq(model.clone()));
-            for (name, _) in &steps {
+            for name in &names {
                 assert_eq!(sorted.get(name).map(|it| &it.1), model.get(&**name));
             }
         }

@@ -1,0 +1,63 @@
+//! Holds a topic's values during its replay, so that the replay neither searches for a name nor keeps names in order.
+
+use std::mem;
+
+use super::key_names::KeyNumber;
+use crate::log::index::keys::Named;
+use crate::log::index::packed::Unsorted;
+use crate::log::index::topic::Topic;
+
+/// The values of the topic that is being replayed, by the numbers of their keys.
+///
+/// A change reads and writes only its own key. So the replay [unparks](Self::unpark) that key's value, lets the topic take in
+/// the change by the usual rules, and [parks](Self::park) the value that results. The topic's sorted map meanwhile stays tiny.
+/// The removal of a topic concerns all keys, so the replay first [unparks all](Self::unpark_all) values, as it does at the end.
+///
+/// This is a sparse set (Briggs and Torczon, 1993), which is emptied without touching `places`.
+///
+/// Invariant: `values` and `numbers` have the same length and order. A key is parked if its entry of `places` leads to its own
+/// number in `numbers`. The other entries of `places` are stale.
+pub(super) struct Parking {
+    values: Unsorted<Named>,
+    numbers: Vec<KeyNumber>,
+    /// For each key number, an index of `values`.
+    places: Vec<u32>,
+}
+
+impl Parking {
+    /// Takes the keys with numbers below `count`.
+    pub(super) fn new(count: usize) -> Self {
+        Self { values: Unsorted::default(), numbers: Vec::new(), places: vec![0; count] }
+    }
+
+    /// Takes a key's value out of the topic, if the key has one.
+    pub(super) fn park(&mut self, number: KeyNumber, key: &str, topic: &mut Topic) {
+        if let Some(value) = topic.keys_mut().and_then(|keys| keys.park(key)) {
+            self.places[number.0 as usize] = self.numbers.len() as u32;
+            self.numbers.push(number);
+            self.values.push(value);
+        }
+    }
+
+    /// Returns a key's value to the topic, if it is parked.
+    pub(super) fn unpark(&mut self, number: KeyNumber, topic: &mut Topic) {
+        let place = self.places[number.0 as usize];
+        if self.numbers.get(place as usize) != Some(&number) {
+            return;
+        }
+        self.numbers.swap_remove(place as usize);
+        if let Some(moved) = self.numbers.get(place as usize) {
+            self.places[moved.0 as usize] = place;
+        }
+        let keys = topic.keys_mut().expect("a topic counts its parked values");
+        keys.unpark(self.values.swap_remove(place));
+    }
+
+    /// Returns all values to the topic, and sorts them.
+    pub(super) fn unpark_all(&mut self, topic: &mut Topic) {
+        if !mem::take(&mut self.numbers).is_empty() {
+            let keys = topic.keys_mut().expect("a topic counts its parked values");
+            keys.unpark_all(mem::take(&mut self.values));
+        }
+    }
+}
