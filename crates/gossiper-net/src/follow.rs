@@ -105,6 +105,16 @@ impl Begin {
         };
         Self(log::Begin::Watch(Watch { away, skips_renewals, ..watch }))
     }
+
+    /// Lets the first values of a [prefix](Self::with_prefix) come in the order that is cheapest to read. Call this after that.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_any_order(mut self) -> Self {
+        if let log::Begin::Watch(watch) = &mut self.0 {
+            watch.takes_any_order = true;
+        }
+        self
+    }
 }
 
 impl From<Since> for Begin {

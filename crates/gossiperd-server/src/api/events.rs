@@ -67,7 +67,7 @@ fn begin(params: &Beginning, headers: &HeaderMap) -> Result<Begin, Refusal> {
         (None, Some(from)) => position("from", from)?.into(),
     };
     let begin = match params.prefix() {
-        Some(prefix) => begin.with_prefix(prefix),
+        Some(prefix) => begin.with_prefix(prefix).in_any_order(),
         None => begin,
     };
     Ok(begin.leaving_out(duration("resume", params.resume.as_deref())?, params.skips_renewals()))

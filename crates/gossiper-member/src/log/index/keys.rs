@@ -289,6 +289,11 @@ impl Keys {
         self.values.sorted().within(start, prefix).map(|(key, Named(_, value))| (key, value))
     }
 
+    /// How many values have a key with this prefix.
+    pub(crate) fn value_count_within(&self, prefix: &str) -> usize {
+        self.values.sorted().count_within(prefix)
+    }
+
     /// The tombstones from a key on, sorted by key.
     pub(crate) fn tombstones<'a>(
         &'a self,
@@ -297,9 +302,9 @@ impl Keys {
         self.tombstones.from(start)
     }
 
-    /// The next position after this one at which a current value took effect.
-    pub(crate) fn next_since(&self, after: Position) -> Option<Position> {
-        self.by_position.from(Excluded(&after)).next().map(|(&since, _)| since)
+    /// The keys of the current values that took effect at this position or later, each after its [`Value::since`]. Positions rise.
+    pub(crate) fn keys_since(&self, first: Position) -> impl Iterator<Item = (Position, &str)> {
+        self.by_position.from(Bound::Included(&first)).map(|(_, (since, key))| (*since, &**key))
     }
 
     /// The current value that took effect at a position.

@@ -244,6 +244,17 @@ impl<C: Chunk> Packed<C> {
         self.between(self.seek_start(start), end)
     }
 
+    /// How many keys have a prefix. This looks at each of their chunks, but not at each key.
+    pub(crate) fn count_within(&self, prefix: &str) -> usize
+    where
+        C: Chunk<Key = str>,
+    {
+        let start = self.seek(|key| key < prefix);
+        let end = self.seek(|key| key < prefix || key.starts_with(prefix));
+        self.chunks()[start.chunk..end.chunk].iter().map(C::count).sum::<usize>() + end.at
+            - start.at
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&C::Key, &C::Value)> {
         self.from(Bound::Unbounded)
     }
@@ -459,6 +470,8 @@ mod tests {
             for prefix in key.char_indices().map(|(end, _)| &key[..end]).chain([&*key]) {
                 let expected = after().filter(|it| it.0.starts_with(prefix)).map(|it| it.1);
                 assert!(names.within(Bound::Excluded(&key), prefix).map(|it| it.1).eq(expected));
+                let expected = model.keys().filter(|it| it.starts_with(prefix)).count();
+                assert_eq!(names.count_within(prefix), expected);
             }
             assert_eq!(set.count_after(&key), after().count());
             let before = model.range(..key.clone()).rev().map(|(_, value)| value);

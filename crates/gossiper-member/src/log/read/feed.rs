@@ -48,6 +48,8 @@ pub struct Watch {
     pub away: Option<Duration>,
     /// Whether it does without the changes that only renew a TTL.
     pub skips_renewals: bool,
+    /// Whether it takes the first values in any order. Otherwise, those with a prefix come sorted by key.
+    pub takes_any_order: bool,
 }
 
 /// The values that a watcher has from an earlier subscription.
@@ -130,6 +132,7 @@ pub(crate) struct Feed {
     log: Log,
     view: View,
     prefix: Arc<str>,
+    takes_any_order: bool,
     phase: Phase,
     /// The feed has handled the messages up to this position, and the journal's entries before `serial`.
     after: Position,
@@ -174,10 +177,12 @@ impl Feed {
         let is_new = matches!(watch.known, Known::Nothing);
         let mut listing = Listing::new(begin.position, !is_new, old_mark);
         listing.resumes = guess.map(|guess| (guess, begin));
+        listing.takes_any_order = watch.takes_any_order;
         Self {
             log,
             view: View::new(selection, Wants::Changes),
             prefix: watch.prefix,
+            takes_any_order: watch.takes_any_order,
             phase: Phase::Listing(Box::new(listing)),
             after: begin.position,
             serial,
@@ -317,8 +322,13 @@ impl Feed {
         let index = log.lock();
         if self.has_fallen_behind(&index) {
             drop(index);
-            let (prefix, skips_renewals) = (self.prefix.clone(), self.synced.is_some());
-            let watch = Watch { known: Known::Something, prefix, away: None, skips_renewals };
+            let watch = Watch {
+                known: Known::Something,
+                prefix: self.prefix.clone(),
+                away: None,
+                skips_renewals: self.synced.is_some(),
+                takes_any_order: self.takes_any_order,
+            };
             *self = Self {
                 view: self.view.clone(),
                 ..Self::new(log, self.view.selection.clone(), watch)

@@ -19,6 +19,9 @@ use crate::model::selection::{Selection, Stem};
 /// How many topics and keys a step looks at, while it holds the log's lock.
 const LOOKS_MAX: usize = if cfg!(test) { 3 } else { 4_096 };
 
+/// A prefix with fewer values is listed by name. So many small values fill one step, whose reads are sorted anyway.
+const BY_POSITION_MIN: usize = if cfg!(test) { 4 } else { 1_000 };
+
 /// The values of one step, and the positions of their messages. The positions hold only until the log's lock is released.
 pub(super) type Listed = VecDeque<(Wanted, Position)>;
 
@@ -85,8 +88,8 @@ pub(super) enum Walk {
 /// Lists the keys that were decided at a position, in steps of bounded work.
 ///
 /// It walks the selected topics by name, and lists the ended keys of each. The values follow in the order of
-/// their positions, which is that of their publishers. With a prefix, they come by name instead, so that the
-/// other keys cost nothing. It leaves out keys that change meanwhile, because the feed gets those next.
+/// their positions, which is that of their publishers. With a prefix, they [usually](Self::lists_by_position) come by name
+/// instead, so that the other keys cost nothing. It leaves out keys that change meanwhile, because the feed gets those next.
 #[derive(Clone, Debug)]
 pub(super) struct Listing {
     end: Position,
@@ -95,6 +98,8 @@ pub(super) struct Listing {
     mark: Option<Mark>,
     /// If the watcher resumes: what to leave out, and when the listing began.
     pub(super) resumes: Option<(Guess, Mark)>,
+    /// See [`Watch::takes_any_order`](super::Watch::takes_any_order).
+    pub(super) takes_any_order: bool,
     walk: Walk,
     /// The position of the next value of each topic that the walk has passed.
     turns: BinaryHeap<Turn>,
@@ -107,6 +112,7 @@ impl Listing {
             lists_ended,
             mark,
             resumes: None,
+            takes_any_order: false,
             walk: Walk::From(Unbounded),
             turns: BinaryHeap::new(),
         }
@@ -156,9 +162,12 @@ impl Listing {
                         None => Walk::Values { topic, after: None },
                     }
                 }
-                Walk::Values { topic, .. } if prefix.is_empty() => {
-                    let first = index.keys(&topic).and_then(|it| it.next_since(Position::START));
-                    self.take_turn(topic.clone(), first);
+                Walk::Values { topic, after: None }
+                    if self.lists_by_position(index, &topic, prefix) =>
+                {
+                    let first =
+                        index.keys(&topic).and_then(|it| it.keys_since(Position::START).next());
+                    self.take_turn(topic.clone(), first.map(|(since, _)| since));
                     Walk::From(Excluded(topic))
                 }
                 Walk::Values { topic, after } => {
@@ -176,19 +185,52 @@ impl Listing {
                     }
                 }
                 Walk::Done => {
-                    let Some(Reverse((since, topic))) = self.turns.pop() else { break };
-                    let keys = index.keys(&topic);
-                    let next_after = |position| keys.and_then(|it| it.next_since(position));
-                    // The value may have been replaced since the last step.
-                    if next_after(since.previous()) == Some(since) {
-                        self.list(index, &topic, since, budget, values);
-                    }
-                    self.take_turn(topic, next_after(since));
+                    let Some(turn) = self.turns.pop() else { break };
+                    self.list_turn(index, turn, prefix, budget, values);
                     Walk::Done
                 }
             };
         }
         true
+    }
+
+    /// Whether a topic's values come in the order of their positions, and not by name.
+    ///
+    /// Values that follow each other by name lie anywhere on the disk, so each takes a read of its own. By position, hundreds
+    /// share a read, but the listing must step over the keys without the prefix.
+    fn lists_by_position(&self, index: &Index, topic: &str, prefix: &str) -> bool {
+        if prefix.is_empty() {
+            return true;
+        }
+        // A watcher that resumes has most values already, so there is little to read.
+        if !self.takes_any_order || self.resumes.is_some() {
+            return false;
+        }
+        let Some(keys) = index.keys(topic) else { return false };
+        let selected = keys.value_count_within(prefix);
+        selected >= BY_POSITION_MIN && 2 * selected >= keys.value_count()
+    }
+
+    /// Lists the values of one topic by position, until it is another topic's turn or the budget is spent.
+    fn list_turn(
+        &mut self,
+        index: &Index,
+        Reverse((first, topic)): Turn,
+        prefix: &str,
+        budget: &mut Budget,
+        values: &mut Listed,
+    ) {
+        let Some(keys) = index.keys(&topic) else { return };
+        let last = self.turns.peek().map_or(self.end, |Reverse((next_turn, _))| *next_turn);
+        for (since, key) in keys.keys_since(first) {
+            if since > last || budget.is_spent() {
+                return self.take_turn(topic, Some(since));
+            }
+            budget.look();
+            if key.starts_with(prefix) {
+                self.list(index, &topic, since, budget, values);
+            }
+        }
     }
 
     /// Whether the watcher may not know that a key has ended.

@@ -13,6 +13,7 @@ use crate::model::random::Random;
 use crate::model::retention::Retention;
 use crate::model::selection::Selection;
 
+mod order;
 mod thrift;
 
 fn watch(log: &Fixture, pattern: &str, known: Known, prefix: &str) -> Cursor {
