@@ -102,10 +102,20 @@ mod tests {
     }
 
     #[test]
+    fn a_stranger_does_not_take_the_number_of_another() {
+        let number = Names::new(Vec::new()).number("x").unwrap();
+        let mut names = Names::new(Vec::new());
+        names.strangers.insert(number, "a name with the same hash".into());
+        assert_eq!(names.number("x"), None);
+        assert_eq!(names.name(number), "a name with the same hash");
+    }
+
+    #[test]
     fn strangers_get_numbers_until_there_are_too_many() {
         let mut names = Names::new(vec!["n1".into()]);
         assert_eq!(names.number(&"x".repeat(NAME_BYTES_MAX + 1)), None);
-        for number in 0..STRANGERS_MAX {
+        assert!(names.number(&"x".repeat(NAME_BYTES_MAX)).is_some());
+        for number in 1..STRANGERS_MAX {
             assert!(names.number(&number.to_string()).is_some());
         }
         assert_eq!(names.number("one too many"), None);

@@ -243,7 +243,18 @@ mod tests {
     fn simulations_are_seeded_and_bounded() {
         assert_eq!(simulate(500, 2, 5, 20, 1), simulate(500, 2, 5, 20, 1));
         assert_ne!(simulate(500, 2, 5, 20, 1), simulate(500, 2, 5, 20, 2));
-        assert_eq!(simulate(0, 1, 1, 1, 1), Err(SimulationError::OutOfRange));
+        for [nodes, fanout, rounds, trials] in
+            [[0, 1, 1, 1], [2, 0, 1, 1], [2, 1, 0, 1], [2, 1, 1, 0]]
+        {
+            assert_eq!(
+                simulate(nodes, fanout, rounds, trials, 1),
+                Err(SimulationError::OutOfRange)
+            );
+        }
+        assert!(simulate(1_000_000, 1, 1, 1, 1).is_ok());
+        assert_eq!(simulate(1_000_001, 1, 1, 1, 1), Err(SimulationError::TooLarge));
+        assert!(simulate(1, 1, 100_000_000, 1, 1).is_ok());
+        assert_eq!(simulate(1, 1, 100_000_001, 1, 1), Err(SimulationError::TooLarge));
         assert_eq!(simulate(u64::MAX, 1, 1, 1, 1), Err(SimulationError::TooLarge));
         assert_eq!(simulate(1_000, u64::MAX, 1_000, 1_000, 1), Err(SimulationError::TooLarge));
     }
