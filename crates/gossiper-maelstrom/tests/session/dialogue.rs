@@ -6,6 +6,8 @@ use std::time::Duration;
 use gossiper_maelstrom::{Config, Instant, Session, Settings, Strategy};
 use gossiper_wire::{Body, Envelope};
 
+use crate::host::STEPS_MAX;
+
 /// A cluster whose messages arrive at once, in order.
 struct Cluster {
     names: Vec<String>,
@@ -73,18 +75,21 @@ impl Cluster {
 
     fn run_for(&mut self, time: Duration) {
         let end = self.now + time;
-        loop {
+        for _ in 0..STEPS_MAX {
             let due = self
                 .sessions
                 .iter()
                 .filter_map(|(name, session)| Some((session.next_wakeup()?, name.clone())));
-            let Some((at, name)) = due.min().filter(|&(at, _)| at <= end) else { break };
+            let Some((at, name)) = due.min().filter(|&(at, _)| at <= end) else {
+                self.now = end;
+                return;
+            };
             self.now = at.max(self.now);
             let mut out = Vec::new();
             self.sessions.get_mut(&name).unwrap().on_wakeup(self.now, &mut out);
             self.carry(&out);
         }
-        self.now = end;
+        panic!("the nodes still want to be woken after {STEPS_MAX} wake-ups");
     }
 
     fn values_at(&mut self, name: &str) -> Vec<String> {

@@ -2,6 +2,9 @@
 
 mod dialogue;
 mod growth;
+mod host;
 mod hostile;
+mod operator;
 #[path = "../released_api/mod.rs"]
 mod released_api;
+mod requests;
