@@ -96,10 +96,11 @@ fn the_log_names_the_nodes_that_get_a_value_around_a_silent_neighbor() {
     ] {
         writeln!(stdin, "{line}").unwrap();
     }
-    let log = BufReader::new(node.0.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let mut log = BufReader::new(node.0.stderr.take().unwrap()).lines().map(Result::unwrap);
     let says = "n2 has not acknowledged 42 within 500 ms: sent directly to n3 behind it";
     // The log ends if the node does.
-    assert!(log.into_iter().any(|line| line.contains(says)));
+    let warning = log.find(|line| line.contains("WARN")).unwrap();
+    assert!(warning.contains(says), "{warning}");
 }
 
 #[test]
