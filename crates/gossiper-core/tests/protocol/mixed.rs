@@ -46,7 +46,7 @@ fn a_member_that_has_left_may_come_back_as_another_program() {
 }
 
 #[test]
-fn slow_answers_of_another_program_extend_the_time_out_on_a_computed_tree() {
+fn late_answers_of_another_program_extend_the_time_out_on_a_computed_tree() {
     let mut root = Bench::new(0, 2, config(Strategy::Tree));
     root.broadcast("7");
     root.now = root.now + Duration::from_millis(400);
