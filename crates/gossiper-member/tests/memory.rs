@@ -95,6 +95,22 @@ fn a_start_takes_little_more_than_running_and_the_estimate_is_close() {
     assert_eq!(faults, [""; 0]);
 }
 
+#[test]
+fn a_start_frees_the_keys_of_a_removed_topic_before_it_goes_on() {
+    let refilled: Workload = |it| match it % (COUNT / 4) {
+        1 => {
+            let upto = vec![RumorId { origin: NodeId(1), incarnation: 1, sequence: it - 1 }];
+            ("t".into(), Some(Meaning::Clear { upto, version: Version(TIME_MS + it) }))
+        }
+        _ => KEYS[0].1(it),
+    };
+    let [peak, peak_of_all] = [refilled, KEYS[0].1].map(|workload| {
+        start(|writer| messages(workload).for_each(|(id, it)| writer.add(id, it, now().at)))[0]
+    });
+    println!("{peak} of {peak_of_all} bytes");
+    assert!(peak < peak_of_all * 9 / 10);
+}
+
 /// Each further decoding or encoding of a change would allocate, too.
 #[test]
 fn a_start_allocates_only_a_few_times_for_each_key() {

@@ -414,6 +414,10 @@ impl Keys {
         self.values.park(key)
     }
 
+    pub(super) fn park_all(&mut self) -> PackedSet<Named> {
+        self.values.park_all()
+    }
+
     pub(super) fn unpark(&mut self, value: Named) {
         self.values.unpark(value);
     }

@@ -245,14 +245,18 @@ impl Loader {
                         lifetime,
                     };
                     let was_passed = passed.is_some_and(|it| it.overlaps(position.0, position.0));
-                    if let Some((number, _)) = key {
-                        parking.unpark(number, topic);
-                    } else if matches!(shown.meaning, Some(Meaning::Clear { .. })) {
+                    let is_removal = matches!(shown.meaning, Some(Meaning::Clear { .. }));
+                    if let Some((number, key)) = &key {
+                        parking.unpark(*number, key, topic);
+                    } else if is_removal {
                         parking.unpark_all(topic);
                     }
                     topic.replay(shown, was_passed, times, fx);
                     if let Some((number, key)) = key {
                         parking.park(number, &key, topic);
+                    } else if is_removal {
+                        parking.park_survivors(topic);
+                        fx.garbage.drop_entries();
                     }
                     if note.is_none() && position <= newest.position() {
                         topic.restore_implied_loss(position);

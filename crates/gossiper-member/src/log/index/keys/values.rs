@@ -35,6 +35,11 @@ impl Values {
         self.sorted.remove(key).inspect(|_| self.parked += 1)
     }
 
+    pub(super) fn park_all(&mut self) -> PackedSet<Named> {
+        self.parked += self.sorted.len();
+        mem::take(&mut self.sorted)
+    }
+
     pub(super) fn unpark(&mut self, value: Named) {
         self.parked -= 1;
         self.sorted.insert(&value.0.clone(), value);

@@ -3,8 +3,8 @@
 use std::mem;
 
 use super::key_names::KeyNumber;
-use crate::log::index::keys::Named;
-use crate::log::index::packed::Unsorted;
+use crate::log::index::keys::{Keys, Named};
+use crate::log::index::packed::{PackedSet, Unsorted};
 use crate::log::index::topic::Topic;
 
 /// The values of the topic that is being replayed, by the numbers of their keys.
@@ -22,12 +22,15 @@ pub(super) struct Parking {
     numbers: Vec<KeyNumber>,
     /// For each key number, an index of `values`.
     places: Vec<u32>,
+    /// The values that have outlasted a removal of the topic, and that no later change has needed. Their numbers are unknown.
+    survivors: PackedSet<Named>,
 }
 
 impl Parking {
     /// Takes the keys with numbers below `count`.
     pub(super) fn new(count: usize) -> Self {
-        Self { values: Unsorted::default(), numbers: Vec::new(), places: vec![0; count] }
+        let (values, numbers, survivors) = Default::default();
+        Self { values, numbers, places: vec![0; count], survivors }
     }
 
     /// Takes a key's value out of the topic, if the key has one.
@@ -39,25 +42,38 @@ impl Parking {
         }
     }
 
+    /// Takes all values out of a topic whose removal has just been replayed. Usually, it has none.
+    pub(super) fn park_survivors(&mut self, topic: &mut Topic) {
+        debug_assert!(self.survivors.is_empty());
+        self.survivors = topic.keys_mut().map(Keys::park_all).unwrap_or_default();
+    }
+
     /// Returns a key's value to the topic, if it is parked.
-    pub(super) fn unpark(&mut self, number: KeyNumber, topic: &mut Topic) {
+    pub(super) fn unpark(&mut self, number: KeyNumber, key: &str, topic: &mut Topic) {
+        if let Some(value) = self.take(number).or_else(|| self.survivors.remove(key)) {
+            topic.keys_mut().expect("a topic counts its parked values").unpark(value);
+        }
+    }
+
+    fn take(&mut self, number: KeyNumber) -> Option<Named> {
         let place = self.places[number.0 as usize];
         if self.numbers.get(place as usize) != Some(&number) {
-            return;
+            return None;
         }
         self.numbers.swap_remove(place as usize);
         if let Some(moved) = self.numbers.get(place as usize) {
             self.places[moved.0 as usize] = place;
         }
-        let keys = topic.keys_mut().expect("a topic counts its parked values");
-        keys.unpark(self.values.swap_remove(place));
+        Some(self.values.swap_remove(place))
     }
 
     /// Returns all values to the topic, and sorts them.
     pub(super) fn unpark_all(&mut self, topic: &mut Topic) {
-        if !mem::take(&mut self.numbers).is_empty() {
-            let keys = topic.keys_mut().expect("a topic counts its parked values");
-            keys.unpark_all(mem::take(&mut self.values));
+        self.numbers = Vec::new();
+        let mut values = mem::take(&mut self.values);
+        mem::take(&mut self.survivors).into_values().for_each(|it| values.push(it));
+        if values.len() > 0 {
+            topic.keys_mut().expect("a topic counts its parked values").unpark_all(values);
         }
     }
 }

@@ -81,6 +81,11 @@ impl Garbage {
         }
     }
 
+    /// Drops all collections at once. No client waits during a start, and they would add to its peak.
+    pub(crate) fn drop_entries(&mut self) {
+        self.entries.clear();
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.messages.is_empty() && self.claims.is_empty() && self.entries.is_empty()
     }
