@@ -52,12 +52,15 @@ impl Write {
     /// Also returns the topic's name as the URL has it.
     fn of(request: &Request) -> Option<(&str, Self)> {
         let (name, rest) = request.uri().path().strip_prefix("/v1/topics/")?.split_once('/')?;
-        if request.method() == Method::POST && rest == "messages" {
-            return Some((name, Self::Publish));
-        }
-        let key = rest.strip_prefix("keys/").filter(|key| !key.is_empty())?;
-        let key = percent_decode_str(key).decode_utf8().ok()?;
-        (request.method() == Method::PUT).then(|| (name, Self::Set { key: key.into() }))
+        let write = match *request.method() {
+            Method::POST if rest == "messages" => Self::Publish,
+            Method::PUT => {
+                let key = rest.strip_prefix("keys/").filter(|key| !key.is_empty())?;
+                Self::Set { key: percent_decode_str(key).decode_utf8().ok()?.into() }
+            }
+            _ => return None,
+        };
+        Some((name, write))
     }
 }
 
