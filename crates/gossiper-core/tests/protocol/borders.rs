@@ -1,4 +1,4 @@
-//! What one node asks of its peers across zones, and what it does for them. Node n is in zone n mod
+//! One node's requests to its peers across zones, and its work for them. Node n is in zone n mod
 //! the number of zones, so the nodes 0, 1, 2 … are the borders.
 
 use std::time::Duration;
@@ -17,7 +17,7 @@ fn requests(border: &Scene) -> Vec<(u64, u64)> {
 
 #[test]
 fn a_border_asks_other_zones_and_one_of_its_own_nodes_to_relay_to_the_zones_that_it_has_lost() {
-    // Each zone has two nodes. A relay that is told its own name takes the border as its child.
+    // Each zone has two nodes. A relay that hears its own name takes the border as its child.
     for (zones, lost, expected) in [
         (5, 0, vec![]),
         (5, 1, vec![(2, 1), (3, 1), (5, 1)]),

@@ -1,4 +1,4 @@
-//! What a host can rely on when it calls its node.
+//! The guarantees of a host's calls to its node.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a single node says across zones. Node n stands in zone n mod 3, so nodes 0, 1, and 2 are the
+//! A single node's frames across zones. Node n stands in zone n mod 3, so nodes 0, 1, and 2 are the
 //! borders.
 
 use std::collections::BTreeSet;
@@ -39,7 +39,7 @@ fn targets(node: &mut Dialogue) -> Vec<u64> {
     receivers(&sent)
 }
 
-/// The receivers of the frames on links, each with the uplink that it is told.
+/// The receivers of the frames on links, each with the uplink that its frame announces.
 fn announced(node: &mut Dialogue) -> Vec<(u64, Option<u64>)> {
     let told = |sent: &Sent| (sent.to, sent.frame.uplink.map(|uplink| uplink.0));
     node.take_if(Sent::is_on_link).iter().map(told).collect()

@@ -1,4 +1,4 @@
-//! What a node tells its host and its peers about its rumors, compared with a simple ledger.
+//! Compares a node's reports of its rumors, to its host and its peers, with a simple ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 

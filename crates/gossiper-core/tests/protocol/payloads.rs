@@ -1,4 +1,4 @@
-//! Which payloads a node takes, and what it does with their bytes.
+//! The payloads that a node accepts, and the fate of their bytes.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a node records about the values that arrive, and which of them it passes on.
+//! A node records the values that arrive, and forwards some of them.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What an operator learns from a node: its log, its counts of lines, and its losses.
+//! A node's reports to its operator: its log, its counts of lines, and its losses.
 
 use std::cell::RefCell;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a client or a peer can expect of one node, as PROTOCOL.md states it.
+//! One node's answers to its clients and peers, as PROTOCOL.md states them.
 
 use std::time::Duration;
 
@@ -163,7 +163,7 @@ fn any_late_answer_brings_a_suspected_neighbor_back() {
         r#""type":"gossip_sync_ok","new_count":0,"in_reply_to":4"#,
     ] {
         let mut host = Host::among(3, tree());
-        // With a cycle in the topology, the nodes compute a tree, in which they pass over suspects.
+        // With a cycle in the topology, the nodes compute a tree, in which they bypass suspects.
         host.ask(r#""type":"topology","topology":{"n1":["n2"],"n2":["n3"],"n3":["n1"]}"#);
         host.ask(r#""type":"broadcast","message":42"#);
         host.wait(Duration::from_secs(5));

@@ -3,7 +3,7 @@
 use super::{tag, take_ids};
 use crate::format::fields::{Field, put_with, take_field};
 
-/// What an operation is about.
+/// The key, the request, or the topic that an operation concerns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Subject<'a> {
     /// It sets or removes this key.
