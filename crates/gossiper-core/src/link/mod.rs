@@ -372,12 +372,10 @@ impl Link {
             sent.values.retain(|value| held.binary_search(value).is_err());
             !sent.values.is_empty() || sent.has_digest || sent.at > newest
         });
-        while let Some(lost) =
-            out.in_flight.front().filter(|sent| sent.at + rates.reorder <= newest)
-        {
+        let overtaken = out.in_flight.iter().take_while(|sent| sent.at + rates.reorder <= newest);
+        for lost in out.in_flight.drain(..overtaken.count()) {
             out.owed.extend(&lost.values);
             self.sync.owes_digest |= lost.has_digest;
-            out.in_flight.pop_front();
         }
         out.count();
         Some((newest, held))

@@ -44,11 +44,8 @@ impl Window {
     }
 
     fn close_gap(&mut self) {
-        let next = |beyond: &BTreeSet<u64>, upto: u64| {
-            beyond.first().copied().filter(|&first| first <= upto.saturating_add(1))
-        };
-        while let Some(first) = next(&self.beyond, self.upto) {
-            self.beyond.pop_first();
+        while self.beyond.first().is_some_and(|&first| first <= self.upto.saturating_add(1)) {
+            let first = self.beyond.pop_first().expect("the set has a number");
             self.upto = self.upto.max(first);
         }
     }

@@ -33,13 +33,17 @@ struct Beyond {
 impl Beyond {
     /// Adds a range of numbers. Some of them may be among these already.
     fn cover(&mut self, mut first: u32, mut last: u32) {
-        while let Some((&start, &end)) = self.ranges.range(..=last.saturating_add(1)).next_back()
-            && end.saturating_add(1) >= first
-        {
-            self.ranges.remove(&start);
+        while let Some(start) = self.last_touching(first, last) {
+            let end = self.ranges.remove(&start).expect("a range starts there");
             (first, last) = (first.min(start), last.max(end));
         }
         self.ranges.insert(first, last);
+    }
+
+    /// The start of the last range that overlaps these numbers, or lies next to them.
+    fn last_touching(&self, first: u32, last: u32) -> Option<u32> {
+        let (&start, end) = self.ranges.range(..=last.saturating_add(1)).next_back()?;
+        (end.saturating_add(1) >= first).then_some(start)
     }
 }
 
