@@ -1,177 +1,28 @@
 //! The newest change of each key of a topic.
 
 use std::cell::Cell;
-use std::cmp::Ordering;
 use std::mem;
-use std::num::NonZeroU32;
-use std::ops::Bound::{self, Excluded, Unbounded};
+use std::ops::Bound;
 use std::sync::Arc;
 
-use gossiper_core::RumorId;
-
-use super::age::{Due, Needed, Second};
-use super::messages::Messages;
+use super::age::Needed;
 use super::packed::{PackedNames, PackedSet, Unsorted};
 use super::space::Pinned;
 use super::topics::garbage::Garbage;
-use crate::format::meaning::IS_CRC;
 use crate::model::numbers::{Position, Version};
 use crate::model::time::LogTime;
 
+mod expiry;
 pub(crate) mod renewals;
+mod state;
 mod values;
 
+use expiry::Sweep;
 use renewals::Content;
+pub use state::EndReason;
+pub(crate) use state::{Change, Key, Tombstone, Ttl, Value};
 pub(super) use values::Named;
 use values::Values;
-
-/// Each step of the search for old tombstones skips one part in so many of those that stay.
-const SWEEP_PARTS: usize = 64;
-/// The least and the most tombstones in such a step.
-const SWEEP_MIN: usize = 64;
-const SWEEP_MAX: usize = 8_192;
-
-/// Why a key has no value any more.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum EndReason {
-    /// Its TTL has ended.
-    Expired,
-    /// It was removed, by itself or with its topic.
-    Removed,
-}
-
-/// The message that decides a key. Its id is in [`Messages`].
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Change {
-    pub(crate) version: Version,
-    pub(crate) position: Position,
-    pub(crate) needed: Needed,
-    /// The size of its record. The upper byte says how much of that its numbers take.
-    size: u32,
-}
-
-/// A key that has a value.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Value {
-    pub(crate) change: Change,
-    /// The position at which it took effect. That stays when the original replaces a preview.
-    pub(crate) since: Position,
-    pub(crate) ttl: Option<Ttl>,
-    /// See [`Extras::checksum`](crate::format::meaning::Extras::checksum).
-    pub(crate) checksum: Option<NonZeroU32>,
-}
-
-/// The end of a value.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Ttl {
-    pub(crate) ends: LogTime,
-    /// The size of the [bare](crate::format::record::Record::bare) form that remains of it.
-    pub(crate) bare_bytes: NonZeroU32,
-}
-
-impl Value {
-    /// When its TTL ends.
-    pub(crate) fn ends(&self) -> Option<LogTime> {
-        self.ttl.map(|ttl| ttl.ends)
-    }
-}
-
-/// A key that has no value any more. It keeps older values from coming back.
-///
-/// The change of an expired value has the size of its bare form, whether or not its message still has the payload.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Tombstone {
-    pub(crate) change: Change,
-    pub(crate) reason: EndReason,
-    /// A watcher that has passed its position, and was current after this second, knows of it.
-    pub(crate) ended: Second,
-}
-
-// A node keeps a tombstone for each key that was removed within a year.
-const _: () = assert!(size_of::<Tombstone>() == 32);
-
-/// The state of a key.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Key {
-    Value(Value),
-    Tombstone(Tombstone),
-}
-
-impl Change {
-    const BYTES_MAX: u32 = (1 << 24) - 1;
-
-    /// For `number_bytes`, see [`Meaning::number_bytes`](crate::format::meaning::Meaning::number_bytes).
-    pub(crate) fn new(
-        version: Version,
-        position: Position,
-        needed: Needed,
-        bytes: u32,
-        number_bytes: u32,
-    ) -> Self {
-        let size = bytes.min(Self::BYTES_MAX) | number_bytes << 24;
-        Self { version, position, needed, size }
-    }
-
-    pub(crate) fn bytes(&self) -> u32 {
-        self.size & Self::BYTES_MAX
-    }
-
-    /// The same change with another size.
-    pub(crate) fn with_bytes(self, bytes: u32) -> Self {
-        Self { size: self.size & !Self::BYTES_MAX | bytes.min(Self::BYTES_MAX), ..self }
-    }
-
-    /// Its size without the numbers, in which two equally large values differ.
-    pub(crate) fn net_bytes(&self) -> u32 {
-        self.bytes().saturating_sub(self.size >> 24)
-    }
-
-    /// Of two changes of a key, the higher rank wins at every node.
-    pub(crate) fn rank(&self, messages: &Messages) -> (Version, Option<RumorId>) {
-        (self.version, messages.id(self.position))
-    }
-
-    /// Compares the [ranks](Self::rank) of two changes. It looks up their ids only if their versions are equal.
-    pub(crate) fn cmp_rank(&self, other: &Self, messages: &Messages) -> Ordering {
-        self.version
-            .cmp(&other.version)
-            .then_with(|| self.rank(messages).cmp(&other.rank(messages)))
-    }
-}
-
-impl Key {
-    pub(crate) fn change(&self) -> Change {
-        match self {
-            Self::Value(Value { change, .. }) | Self::Tombstone(Tombstone { change, .. }) => {
-                *change
-            }
-        }
-    }
-
-    pub(crate) fn change_mut(&mut self) -> &mut Change {
-        match self {
-            Self::Value(Value { change, .. }) | Self::Tombstone(Tombstone { change, .. }) => change,
-        }
-    }
-
-    pub(crate) fn is_value(&self) -> bool {
-        matches!(self, Self::Value(_))
-    }
-
-    /// Its [substitute](crate::format::meaning::substitute_checksum), if it is a value without a real checksum.
-    pub(crate) fn substitute(&self) -> Option<NonZeroU32> {
-        let Self::Value(value) = self else { return None };
-        value.checksum.filter(|it| it.get() & IS_CRC == 0)
-    }
-
-    /// Whether it has a TTL, or had one.
-    pub(crate) fn has_ttl(&self) -> bool {
-        match self {
-            Self::Value(value) => value.ttl.is_some(),
-            Self::Tombstone(tombstone) => tombstone.reason == EndReason::Expired,
-        }
-    }
-}
 
 /// The state that an [offer](Keys::offer) has met.
 #[derive(Clone, Copy)]
@@ -182,16 +33,6 @@ pub(super) enum Met {
     Weaker(Key),
     /// The key keeps this state.
     Stronger(Key),
-}
-
-/// The search for tombstones that are no longer needed. It replaces a timer for each of them, which would
-/// take more memory than they may have.
-#[derive(Debug, Default)]
-struct Sweep {
-    /// When the next round must begin.
-    due: Option<LogTime>,
-    /// During a round: the last key that it has looked at.
-    after: Option<Box<str>>,
 }
 
 /// When a TTL ends, with [`Value::since`], and the content of that value.
@@ -467,79 +308,5 @@ impl Keys {
     pub(crate) fn discard(self, garbage: &mut Garbage) {
         self.values.discard(garbage);
         garbage.add_entries(self.by_position.len(), self.by_position.into_values());
-    }
-
-    /// The keys of the values whose TTLs end by this time.
-    pub(crate) fn ending_by(&self, time: LogTime) -> impl Iterator<Item = &Arc<str>> {
-        let ending = self.ttls.iter().take_while(move |((ends, _), _)| *ends <= time);
-        ending.filter_map(|((_, since), _)| Some(&self.by_position.get(since)?.1))
-    }
-
-    fn first_ttl(&self) -> Option<&(LogTime, Position)> {
-        self.ttls.iter().next().map(|(first, _)| first)
-    }
-
-    /// Turns the next value whose TTL has ended into a tombstone, and returns that.
-    pub(crate) fn expire_next(&mut self, now: LogTime) -> Option<(Arc<str>, Tombstone)> {
-        let &(_, since) = self.first_ttl().filter(|(ends, _)| *ends <= now)?;
-        let (key, value) = self.value_since(since).expect("each TTL belongs to a value");
-        let bare_bytes = value.ttl.expect("it has ended").bare_bytes.get();
-        let (key, change) = (key.clone(), value.change.with_bytes(bare_bytes));
-        let tombstone = Tombstone { change, reason: EndReason::Expired, ended: Second::of(now) };
-        self.set(&key, Key::Tombstone(tombstone));
-        Some((key, tombstone))
-    }
-
-    /// Makes sure that a round of the search for old tombstones begins by this time.
-    pub(crate) fn sweep_by(&mut self, time: Option<LogTime>) {
-        if !self.tombstones.is_empty() {
-            let sweep = self.sweep.get_or_insert_default();
-            sweep.due = sweep.due.into_iter().chain(time).min();
-        }
-    }
-
-    /// Takes a step in the search for old tombstones. Returns the positions of those that it has forgotten.
-    ///
-    /// A tombstone stays while its message `is_retained`. The caller must [say](Self::sweep_by) when that
-    /// ends.
-    pub(crate) fn forget_old(
-        &mut self,
-        now: LogTime,
-        is_retained: impl Fn(Position) -> bool,
-    ) -> Vec<Position> {
-        let Some(Sweep { due, after }) = self.sweep.as_deref_mut() else { return Vec::new() };
-        if after.is_none() && due.take_if(|due| *due <= now).is_none() {
-            return Vec::new();
-        }
-        let mut staying = (self.tombstones.len() / SWEEP_PARTS).clamp(SWEEP_MIN, SWEEP_MAX);
-        let mut old = Vec::new();
-        for (key, it) in self.tombstones.from(after.take().as_deref().map_or(Unbounded, Excluded)) {
-            let Change { needed, position, .. } = it.change;
-            if needed.is_over(now) && !is_retained(position) {
-                old.push((key.to_owned(), it.change));
-            } else {
-                *due = due.iter().copied().chain(needed.end().filter(|&end| end > now)).min();
-                staying -= 1;
-            }
-            if staying == 0 || old.len() == SWEEP_MAX {
-                *after = Some(key.into());
-                break;
-            }
-        }
-        for (key, change) in &old {
-            self.remove(key);
-            self.forgotten = self.forgotten.max(change.version);
-        }
-        old.iter().map(|(_, change)| change.position).collect()
-    }
-
-    /// When a TTL ends, or a tombstone may be old.
-    pub(crate) fn next_due(&self) -> Option<Due> {
-        let sweep = self.sweep.as_deref();
-        if sweep.is_some_and(|it| it.after.is_some()) {
-            return Some(Due::Now);
-        }
-        let ends = self.first_ttl().map(|&(ends, _)| ends);
-        ends.into_iter().chain(sweep.and_then(|it| it.due)).min().map(Due::At)
     }
 }
