@@ -67,10 +67,11 @@ impl<T: Keyed<Key = str>> Unsorted<T> {
         let (len, mut chunks) = (self.len(), self.chunks);
         let mut order = Vec::from_iter((0..len as u32).map(|place| Ranked { part: 0, place }));
         sort_by_name(&mut order, |place| at(&chunks, place).key());
-        // The cycles jump at random, and miss the processor's cache less often in this smaller list.
-        let mut sources = Vec::from_iter(order.into_iter().map(|it| it.place));
-        sources.shrink_to_fit();
-        permute(&mut chunks, sources);
+        let mut targets = vec![0; len];
+        for (target, Ranked { place, .. }) in (0..).zip(order) {
+            targets[place as usize] = target;
+        }
+        permute(&mut chunks, &mut targets);
         if let Some(last) = chunks.last_mut() {
             last.shrink_to_fit();
         }
@@ -79,19 +80,30 @@ impl<T: Keyed<Key = str>> Unsorted<T> {
     }
 }
 
-/// Moves the value at `sources[place]` to each place.
-fn permute<T>(chunks: &mut [List<T>], mut sources: Vec<u32>) {
-    let mut cycle = Vec::new();
-    for first in 0..sources.len() as u32 {
-        // Each step along a cycle waits for the previous one, but the swaps can wait for the memory together. So they are apart.
-        cycle.clear();
-        let mut place = first;
-        while sources[place as usize] != place {
-            cycle.push(place);
-            place = mem::replace(&mut sources[place as usize], place);
+/// So many neighboring values fit into the processor's cache.
+const BLOCK: u32 = if cfg!(test) { 12 } else { 4096 };
+
+/// Moves the value at each place to `targets[place]`.
+///
+/// Moving a value straight to its target would miss the processor's cache each time. So the first pass only brings each value into
+/// the [block](BLOCK) of its target, filling each block from its start. The second pass then stays within one block at a time.
+fn permute<T>(chunks: &mut [List<T>], targets: &mut [u32]) {
+    let places = 0..targets.len() as u32;
+    let mut unfilled = Vec::from_iter(places.clone().step_by(BLOCK as usize));
+    for place in places.clone() {
+        while targets[place as usize] / BLOCK != place / BLOCK {
+            let other = &mut unfilled[(targets[place as usize] / BLOCK) as usize];
+            swap(chunks, place, *other);
+            targets.swap(place as usize, *other as usize);
+            *other += 1;
         }
-        // The cycle takes its first value along, until that value has reached its own place.
-        cycle.windows(2).for_each(|pair| swap(chunks, pair[0], pair[1]));
+    }
+    for place in places {
+        while targets[place as usize] != place {
+            let target = targets[place as usize];
+            swap(chunks, place, target);
+            targets.swap(place as usize, target as usize);
+        }
     }
 }
 
