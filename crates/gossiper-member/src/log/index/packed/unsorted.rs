@@ -67,17 +67,25 @@ impl<T: Keyed<Key = str>> Unsorted<T> {
         let (len, mut chunks) = (self.len(), self.chunks);
         let mut order = Vec::from_iter((0..len as u32).map(|place| Ranked { part: 0, place }));
         sort_by_name(&mut order, |place| at(&chunks, place).key());
-        let mut targets = vec![0; len];
-        for (target, Ranked { place, .. }) in (0..).zip(order) {
-            targets[place as usize] = target;
-        }
-        permute(&mut chunks, &mut targets);
+        permute(&mut chunks, &mut targets_of(order));
         if let Some(last) = chunks.last_mut() {
             last.shrink_to_fit();
         }
         chunks.shrink_to_fit();
         Packed((len > 0).then(|| Box::new(Filled { chunks: chunks.into(), len })))
     }
+}
+
+/// For each place, the rank of its value.
+fn targets_of(order: Vec<Ranked>) -> Vec<u32> {
+    // This frees two thirds of the sort's memory before the next allocation.
+    let mut sources = Vec::from_iter(order.into_iter().map(|it| it.place));
+    sources.shrink_to_fit();
+    let mut targets = vec![0; sources.len()];
+    for (target, source) in (0..).zip(sources) {
+        targets[source as usize] = target;
+    }
+    targets
 }
 
 /// So many neighboring values fit into the processor's cache.
