@@ -12,9 +12,9 @@ pub(crate) use unsorted::Unsorted;
 /// The most entries in a chunk. An insertion moves up to so many.
 pub(crate) const CHUNK_MAX: usize = if cfg!(test) { 8 } else { 256 };
 
-/// A map with so many chunks allocates a whole chunk at once for rising keys. That wastes at most a thirtieth of its memory, and
+/// A map with so many entries allocates a whole chunk at once for rising keys. That wastes at most a thirtieth of its memory, and
 /// makes adding such a key four times as fast.
-const CHUNKS_FOR_ROOM: usize = 32;
+const LEN_FOR_ROOM: usize = 32 * CHUNK_MAX;
 
 /// A sorted map for entries that stay for long, such as tombstones.
 ///
@@ -154,7 +154,7 @@ impl<C: Chunk> Packed<C> {
             chunks.push(C::default());
         } else if at == CHUNK_MAX {
             // Rising keys leave full chunks behind.
-            chunks.push(if chunks.len() < CHUNKS_FOR_ROOM { C::default() } else { C::with_room() });
+            chunks.push(if *len < LEN_FOR_ROOM { C::default() } else { C::with_room() });
             (chunk, at) = (chunk + 1, 0);
         } else if chunks[chunk].count() >= CHUNK_MAX {
             let cut = CHUNK_MAX / 2;
@@ -500,7 +500,7 @@ mod tests {
     #[test]
     fn rising_keys_leave_little_spare_capacity() {
         let (mut names, mut set) = (PackedNames::default(), PackedSet::default());
-        for number in 0..2 * CHUNKS_FOR_ROOM * CHUNK_MAX {
+        for number in 0..2 * LEN_FOR_ROOM {
             set.add((number, ()));
             names.insert(format!("{number:05}").as_str(), number);
             let capacity: usize = set.chunks().iter().map(List::capacity).sum();
