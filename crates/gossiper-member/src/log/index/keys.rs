@@ -263,8 +263,8 @@ impl Keys {
         self.values.unpark(value);
     }
 
-    pub(super) fn unpark_all(&mut self, values: Unsorted<Named>) {
-        self.values.unpark_all(values);
+    pub(super) fn unpark_all(&mut self, sorted: PackedSet<Named>, others: Unsorted<Named>) {
+        self.values.unpark_all(sorted, others);
     }
 
     /// All keys: first the values, and then the tombstones.

@@ -45,9 +45,14 @@ impl Values {
         self.sorted.insert(&value.0.clone(), value);
     }
 
-    /// Takes back all parked values. One sort is much faster than an insertion for each.
-    pub(super) fn unpark_all(&mut self, mut values: Unsorted<Named>) {
-        debug_assert_eq!(values.len(), self.parked);
+    /// Takes back all parked values: those that are still sorted, and the others. One sort is much faster than an insertion for each.
+    pub(super) fn unpark_all(&mut self, sorted: PackedSet<Named>, mut values: Unsorted<Named>) {
+        debug_assert_eq!(sorted.len() + values.len(), self.parked);
+        if values.len() == 0 && self.sorted.is_empty() {
+            *self = Self { sorted, parked: 0 };
+            return;
+        }
+        sorted.into_values().for_each(|it| values.push(it));
         mem::take(&mut self.sorted).into_values().for_each(|it| values.push(it));
         *self = Self { sorted: values.sort(), parked: 0 };
     }

@@ -70,10 +70,10 @@ impl Parking {
     /// Returns all values to the topic, and sorts them.
     pub(super) fn unpark_all(&mut self, topic: &mut Topic) {
         self.numbers = Vec::new();
-        let mut values = mem::take(&mut self.values);
-        mem::take(&mut self.survivors).into_values().for_each(|it| values.push(it));
-        if values.len() > 0 {
-            topic.keys_mut().expect("a topic counts its parked values").unpark_all(values);
+        let (survivors, values) = (mem::take(&mut self.survivors), mem::take(&mut self.values));
+        if survivors.len() + values.len() > 0 {
+            let keys = topic.keys_mut().expect("a topic counts its parked values");
+            keys.unpark_all(survivors, values);
         }
     }
 }
