@@ -1,18 +1,19 @@
 //! Publishes one message per line.
 
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use futures_util::{StreamExt as _, stream};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use gossiper_net::{Gossiper, MessageId, PublishError, Topic, ZoneReach};
 use gossiperd_api::PAYLOAD_MAX;
 use gossiperd_api::answer::Batch;
 use gossiperd_api::changes::BATCH_LINES_MAX as LINES_MAX;
 use gossiperd_api::request::Publishing;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::extract::{IdempotencyKey, Metered, One, Params, Topics};
 use super::publish::Wait;
@@ -26,7 +27,7 @@ const LINE_BYTES: usize = 400;
 const BATCHES: &str = "\0batches";
 /// How many messages the node asks other members about at a time. It is a guess.
 const QUESTIONS_MAX: usize = 256;
-/// How long the questions about each message of a large batch wait for the cheaper ones. It is a guess.
+/// How long, at most, the questions about each message of a large batch wait for the cheaper ones. It is a guess.
 const HEAD_START: Duration = Duration::from_millis(100);
 /// The memory of a question about one message. It is a guess.
 const QUESTION_BYTES: usize = 512;
@@ -165,13 +166,13 @@ async fn reach(gossiper: &Gossiper, ids: &[MessageId], wait: Wait) -> Option<Zon
     if ids.len() <= QUESTIONS_MAX {
         return reach_of_each(gossiper, ids, wait, start).await;
     }
-    let each = async {
-        sleep(HEAD_START.min(wait.time / 10)).await;
-        reach_of_each(gossiper, ids, wait, start).await
-    };
+    let mut common = pin!(gossiper.common_reach(ids, wait.count, wait.zones, wait.time).fuse());
+    if let Ok(Some(reach)) = timeout(HEAD_START.min(wait.time / 10), &mut common).await {
+        return Some(reach);
+    }
     tokio::select! {
-        Some(reach) = gossiper.common_reach(ids, wait.count, wait.zones, wait.time) => Some(reach),
-        reach = each => reach,
+        Some(reach) = common => Some(reach),
+        reach = reach_of_each(gossiper, ids, wait, start) => reach,
     }
 }
 
