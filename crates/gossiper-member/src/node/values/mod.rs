@@ -58,6 +58,8 @@ const FOLLOWS_FOR: Duration = Duration::from_secs(2);
 /// How long the history waits at most. A batch is all or nothing, so on a link that keeps breaking, only the
 /// history makes progress.
 const HISTORY_WAITS_FOR: Duration = Duration::from_secs(300);
+/// A shorter pause of the history leaves missing messages enough time to arrive, so it doesn't restart the wait for them.
+const SHORT_PAUSE: Duration = Duration::from_secs(5);
 /// How long a node collects changes of its roll before it sends them to its peers.
 const ROLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How many gaps a coverage on the wire lists. Leaving ids out only costs a needless fetch.
@@ -83,8 +85,13 @@ impl Delay {
         }
     }
 
+    /// `None` unless the node is behind.
+    fn length(&self, now: Instant) -> Option<Duration> {
+        self.since.map(|since| self.earlier + (now - since))
+    }
+
     fn applies(&self, now: Instant) -> bool {
-        self.since.is_some_and(|since| self.earlier + (now - since) < HISTORY_WAITS_FOR)
+        self.length(now).is_some_and(|length| length < HISTORY_WAITS_FOR)
     }
 }
 
@@ -421,7 +428,9 @@ impl Values {
         }
         if self.delay.applies(now) && !self.withheld.is_empty() {
             // Whatever waits for the history must not take this pause for its end.
-            cx.batch.tasks.push(Task::Wait);
+            if self.delay.length(now) >= Some(SHORT_PAUSE) {
+                cx.batch.tasks.push(Task::Wait);
+            }
             catch_ups.on_progress(now);
             self.locality.on_progress(now);
         }
