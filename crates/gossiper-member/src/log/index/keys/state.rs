@@ -1,4 +1,4 @@
-//! What a node knows of one key: its value or its tombstone, and the change that decides it.
+//! The state of one key: its value or its tombstone, and the change that decides it.
 
 use std::cmp::Ordering;
 use std::num::NonZeroU32;
