@@ -498,9 +498,9 @@ impl<'a> Judge<'a> {
     /// A machine loses its folder, and gets this one instead.
     pub(super) fn replace(&mut self, machine: usize, folder: Folder) {
         let node = &mut self.nodes[machine];
+        node.seen.iter_mut().for_each(|seen| seen.on_replaced(&node.folder));
         (node.folder, node.replaced_at) = (folder, Some(self.now));
         node.era += 1;
-        node.seen.iter_mut().for_each(|seen| seen.may_restart = true);
         if let Some(since) = node.reuses_since {
             let numbers = node.folder.kept.iter().filter(|it| *it.1 >= since).map(|it| *it.0);
             node.seen.iter_mut().for_each(|seen| seen.on_reused_position(numbers.clone()));
