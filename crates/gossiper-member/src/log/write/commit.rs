@@ -61,6 +61,8 @@ pub enum Task {
     Notice,
     /// The node is catching up, so hidden messages go on waiting.
     Wait,
+    /// Hidden messages wait at least this much longer.
+    WaitFor(Duration),
     /// Sync all messages, including the hidden ones.
     StoreHidden,
     /// Later positions belong to the [epoch](crate::format::epochs) with this number.
@@ -214,7 +216,10 @@ impl Committer {
             is_news
         });
         batch.must_sync = batch.notes.len() + batch.publishers.len() > 0
-            || batch.tasks.iter().any(|task| !matches!(task, Task::Add(..) | Task::Wait));
+            || batch
+                .tasks
+                .iter()
+                .any(|task| !matches!(task, Task::Add(..) | Task::Wait | Task::WaitFor(_)));
         batch.published = batch.publishers.iter().map(|&(id, _)| id).collect();
         let publishers = mem::take(&mut batch.publishers).into_iter();
         let publishers = publishers.map(|(id, publisher)| (batch.number, id, publisher));

@@ -42,8 +42,8 @@ pub struct ReorderBuffer {
     hidden_bytes: usize,
     /// Most hidden messages are visible soon, and are only stored then.
     unstored: Vec<RumorId>,
-    /// Until then, the missing messages had no chance to arrive.
-    waited_since: Option<Instant>,
+    /// No missing message is given up before this time.
+    waits_until: Option<Instant>,
     /// The hidden messages that may become visible now, in this order.
     ready: Vec<Pending>,
     /// See [`first_offset`](Self::first_offset).
@@ -160,9 +160,9 @@ impl ReorderBuffer {
         debug_assert_eq!(self.hidden.is_empty(), self.hidden_bytes == 0);
     }
 
-    /// The missing messages had no chance to arrive yet, because the node was busy with older ones.
-    pub fn wait(&mut self, now: Instant) {
-        self.waited_since = Some(now);
+    /// Gives the missing messages time until `end` or longer, because the node has been busy with others.
+    pub fn wait_until(&mut self, end: Instant) {
+        self.waits_until = self.waits_until.max(Some(end));
     }
 
     /// Stops waiting where it takes too long. The result covers the messages that it no longer waits for.
@@ -170,8 +170,7 @@ impl ReorderBuffer {
         let mut skipped = Progress::default();
         let mut from = RumorId { origin: NodeId(0), incarnation: 0, sequence: 0 };
         while let Some((&id, first)) = self.hidden.range_mut(from..).next() {
-            let since = self.waited_since.map_or(first.since, |at| at.max(first.since));
-            if now.saturating_duration_since(since) >= PATIENCE {
+            if now >= first.since + PATIENCE && Some(now) >= self.waits_until {
                 skipped.advance(first.predecessor());
                 first.previous = None;
                 self.restore(id);
@@ -379,6 +378,21 @@ mod tests {
         assert_eq!(ready(&mut order), [2, 3, 5]);
         assert_eq!(order.held(), [digest(0, &[(2, 3), (5, 5)])], "the gaps are still missing");
         assert_eq!(arrive(&mut order, &[1, 4, 6], now), [1, 4, 6], "late ones are visible at once");
+    }
+
+    #[test]
+    fn a_gap_waits_for_the_latest_of_its_deadlines() {
+        // Each case has the ends of the extensions, and the time when the gap is given up, in seconds.
+        for (ends, given_up) in [(&[5][..], 60), (&[62], 62), (&[90, 62], 90)] {
+            let (mut order, start) = (ReorderBuffer::default(), Instant::now());
+            let after = |seconds| start + Duration::from_secs(seconds);
+            arrive(&mut order, &[2], start);
+            ends.iter().for_each(|&end| order.wait_until(after(end)));
+            order.give_up(after(given_up - 1));
+            assert_eq!(ready(&mut order), [], "{ends:?}");
+            order.give_up(after(given_up));
+            assert_eq!(ready(&mut order), [2], "{ends:?}");
+        }
     }
 
     #[test]

@@ -58,7 +58,7 @@ const FOLLOWS_FOR: Duration = Duration::from_secs(2);
 /// How long the history waits at most. A batch is all or nothing, so on a link that keeps breaking, only the
 /// history makes progress.
 const HISTORY_WAITS_FOR: Duration = Duration::from_secs(300);
-/// A shorter pause of the history leaves missing messages enough time to arrive, so it doesn't restart the wait for them.
+/// A shorter pause of the history doesn't restart the wait for missing messages, but leaves them at least this long to arrive.
 const SHORT_PAUSE: Duration = Duration::from_secs(5);
 /// How long a node collects changes of its roll before it sends them to its peers.
 const ROLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -428,9 +428,8 @@ impl Values {
         }
         if self.delay.applies(now) && !self.withheld.is_empty() {
             // Whatever waits for the history must not take this pause for its end.
-            if self.delay.length(now) >= Some(SHORT_PAUSE) {
-                cx.batch.tasks.push(Task::Wait);
-            }
+            let is_short = self.delay.length(now) < Some(SHORT_PAUSE);
+            cx.batch.tasks.push(if is_short { Task::WaitFor(SHORT_PAUSE) } else { Task::Wait });
             catch_ups.on_progress(now);
             self.locality.on_progress(now);
         }
