@@ -84,7 +84,10 @@ fn an_acknowledgement_that_moves_nothing_publishes_nothing() {
 fn a_reader_moves_on_from_the_replacement_of_a_dead_machine() {
     let (cluster, flags) = (Cluster::new(), ["--retain-total", "100000"]);
     let mut nodes = cluster.nodes(2, &flags);
-    nodes[0].api.expect(201, BATCH, &format!("{}\n", "x".repeat(100)).repeat(1_000));
+    // The limit may remove the first messages at once, and then no node counts toward their `reach`.
+    let batch = format!("{}\n", "x".repeat(100)).repeat(1_000);
+    nodes[0].api.expect(201, "POST /v1/topics/orders/batch", &batch);
+    wait_until_caught_up(&nodes);
     wait_until("the limit removes messages", || is_truncated(&nodes[0].api, "orders"));
     nodes[1].stop();
     nodes[1] = cluster.node("new", &[&flags[..], &["--join", &nodes[0].address]].concat());
