@@ -498,7 +498,7 @@ impl<'a> Judge<'a> {
     /// A machine loses its folder, and gets this one instead.
     pub(super) fn replace(&mut self, machine: usize, folder: Folder) {
         let node = &mut self.nodes[machine];
-        node.seen.iter_mut().for_each(|seen| seen.on_replaced(&node.folder));
+        node.seen.iter_mut().for_each(|seen| seen.on_replaced(&node.folder, &folder));
         (node.folder, node.replaced_at) = (folder, Some(self.now));
         node.era += 1;
         if let Some(since) = node.reuses_since {

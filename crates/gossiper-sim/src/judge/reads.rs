@@ -35,12 +35,12 @@ impl Seen {
         }
     }
 
-    /// Its machine loses this folder. A backup may bring a removed message back, but at a position that the subscriber has
+    /// Its machine gets another folder. A backup may bring a removed message back, but at a position that the subscriber has
     /// passed with a notice.
-    pub(super) fn on_replaced(&mut self, lost: &Folder) {
+    pub(super) fn on_replaced(&mut self, lost: &Folder, restored: &Folder) {
         self.may_restart = true;
         let noticed = lost.first_removed.iter().filter(|it| self.truncated_at >= Some(*it.1));
-        self.passed.extend(noticed.map(|it| *it.0));
+        self.passed.extend(noticed.map(|it| *it.0).filter(|it| restored.kept.contains_key(it)));
     }
 }
 
