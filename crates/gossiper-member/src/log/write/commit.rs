@@ -61,8 +61,8 @@ pub enum Task {
     Notice,
     /// The node is catching up, so hidden messages go on waiting.
     Wait,
-    /// Hidden messages wait at least this much longer.
-    WaitFor(Duration),
+    /// The node briefly asks for no history, so hidden messages may have to wait a little longer.
+    Pause,
     /// Sync all messages, including the hidden ones.
     StoreHidden,
     /// Later positions belong to the [epoch](crate::format::epochs) with this number.
@@ -219,7 +219,7 @@ impl Committer {
             || batch
                 .tasks
                 .iter()
-                .any(|task| !matches!(task, Task::Add(..) | Task::Wait | Task::WaitFor(_)));
+                .any(|task| !matches!(task, Task::Add(..) | Task::Wait | Task::Pause));
         batch.published = batch.publishers.iter().map(|&(id, _)| id).collect();
         let publishers = mem::take(&mut batch.publishers).into_iter();
         let publishers = publishers.map(|(id, publisher)| (batch.number, id, publisher));

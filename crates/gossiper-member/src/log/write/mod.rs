@@ -154,8 +154,8 @@ impl Writer {
             Task::Missed(missed) => self.missed(*missed, Outlook::Never),
             Task::Skip(missed) => self.missed(*missed, Outlook::MayCome),
             Task::Notice => self.miss(),
-            Task::Wait => self.order.wait_until(now + reorder::PATIENCE),
-            Task::WaitFor(time) => self.order.wait_until(now + time),
+            Task::Wait => self.order.wait(now),
+            Task::Pause => self.order.pause(now),
             Task::StoreHidden => self.store_hidden(),
             Task::Epoch(number) => self.begin_epoch(Epochs::clone(&self.log.end().0), number),
             Task::Drop(stream) => {

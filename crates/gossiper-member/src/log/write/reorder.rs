@@ -23,6 +23,8 @@ use crate::model::ranges::{Ranges, StreamId, stream_of};
 /// missing within seconds, so only messages that no reachable node has take longer. When these
 /// arrive, they are visible at once.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// A shorter pause of the history doesn't restart that wait, but leaves a missing message this long to arrive afterwards.
+pub(crate) const SHORT_PAUSE: Duration = Duration::from_secs(5);
 
 /// Which messages the log holds or has held, and which of them are hidden.
 ///
@@ -42,8 +44,10 @@ pub struct ReorderBuffer {
     hidden_bytes: usize,
     /// Most hidden messages are visible soon, and are only stored then.
     unstored: Vec<RumorId>,
-    /// No missing message is given up before this time.
-    waits_until: Option<Instant>,
+    /// Until then, the missing messages had no chance to arrive.
+    waited_since: Option<Instant>,
+    /// When the history last paused briefly.
+    paused_at: Option<Instant>,
     /// The hidden messages that may become visible now, in this order.
     ready: Vec<Pending>,
     /// See [`first_offset`](Self::first_offset).
@@ -160,17 +164,26 @@ impl ReorderBuffer {
         debug_assert_eq!(self.hidden.is_empty(), self.hidden_bytes == 0);
     }
 
-    /// Gives the missing messages time until `end` or longer, because the node has been busy with others.
-    pub fn wait_until(&mut self, end: Instant) {
-        self.waits_until = self.waits_until.max(Some(end));
+    /// The missing messages had no chance to arrive yet, because the node was busy with older ones.
+    pub fn wait(&mut self, now: Instant) {
+        self.waited_since = Some(now);
+    }
+
+    /// The node can't ask for the missing messages at the moment.
+    pub fn pause(&mut self, now: Instant) {
+        self.paused_at = Some(now);
     }
 
     /// Stops waiting where it takes too long. The result covers the messages that it no longer waits for.
     pub fn give_up(&mut self, now: Instant) -> Progress {
+        // There is time for one pause and the answer after it, so that frequent pauses hide no message forever.
+        let has_paused = self.paused_at.is_some_and(|at| now < at + SHORT_PAUSE);
+        let patience = if has_paused { PATIENCE + 2 * SHORT_PAUSE } else { PATIENCE };
         let mut skipped = Progress::default();
         let mut from = RumorId { origin: NodeId(0), incarnation: 0, sequence: 0 };
         while let Some((&id, first)) = self.hidden.range_mut(from..).next() {
-            if now >= first.since + PATIENCE && Some(now) >= self.waits_until {
+            let since = self.waited_since.map_or(first.since, |at| at.max(first.since));
+            if now.saturating_duration_since(since) >= patience {
                 skipped.advance(first.predecessor());
                 first.previous = None;
                 self.restore(id);
@@ -381,17 +394,20 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_waits_for_the_latest_of_its_deadlines() {
-        // Each case has the ends of the extensions, and the time when the gap is given up, in seconds.
-        for (ends, given_up) in [(&[5][..], 60), (&[62], 62), (&[90, 62], 90)] {
+    fn short_pauses_delay_only_the_end_of_a_wait_and_by_ten_seconds_at_most() {
+        // Each case has the seconds of the pauses, and the second when the gap is given up.
+        for (pauses, given_up) in [(3..7, 60), (57..61, 65), (0..100, 70)] {
             let (mut order, start) = (ReorderBuffer::default(), Instant::now());
-            let after = |seconds| start + Duration::from_secs(seconds);
             arrive(&mut order, &[2], start);
-            ends.iter().for_each(|&end| order.wait_until(after(end)));
-            order.give_up(after(given_up - 1));
-            assert_eq!(ready(&mut order), [], "{ends:?}");
-            order.give_up(after(given_up));
-            assert_eq!(ready(&mut order), [2], "{ends:?}");
+            let shown = (0..100).find(|second| {
+                let now = start + Duration::from_secs(*second);
+                if pauses.contains(second) {
+                    order.pause(now);
+                }
+                order.give_up(now);
+                ready(&mut order) == [2]
+            });
+            assert_eq!(shown, Some(given_up), "with pauses at {pauses:?}");
         }
     }
 

@@ -50,6 +50,7 @@ use crate::cluster::members::Members;
 use crate::format::packet::Packet;
 use crate::format::values::{Exchange, Offer, Part, Roll};
 use crate::log::write::commit::Task;
+use crate::log::write::reorder::SHORT_PAUSE;
 
 /// How often the node looks at the log or at its zone while it waits for them.
 const POLL: Duration = Duration::from_millis(20);
@@ -58,8 +59,6 @@ const FOLLOWS_FOR: Duration = Duration::from_secs(2);
 /// How long the history waits at most. A batch is all or nothing, so on a link that keeps breaking, only the
 /// history makes progress.
 const HISTORY_WAITS_FOR: Duration = Duration::from_secs(300);
-/// A shorter pause of the history doesn't restart the wait for missing messages, but leaves them at least this long to arrive.
-const SHORT_PAUSE: Duration = Duration::from_secs(5);
 /// How long a node collects changes of its roll before it sends them to its peers.
 const ROLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How many gaps a coverage on the wire lists. Leaving ids out only costs a needless fetch.
@@ -429,7 +428,7 @@ impl Values {
         if self.delay.applies(now) && !self.withheld.is_empty() {
             // Whatever waits for the history must not take this pause for its end.
             let is_short = self.delay.length(now) < Some(SHORT_PAUSE);
-            cx.batch.tasks.push(if is_short { Task::WaitFor(SHORT_PAUSE) } else { Task::Wait });
+            cx.batch.tasks.push(if is_short { Task::Pause } else { Task::Wait });
             catch_ups.on_progress(now);
             self.locality.on_progress(now);
         }
