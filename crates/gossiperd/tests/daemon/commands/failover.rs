@@ -224,7 +224,10 @@ fn the_commands_work_with_nodes_of_an_older_release() {
         assert!(error_of(&words(command, &url)).contains("upgrade"), "{command}");
     }
     let (_process, mut lines) = start(&words("watch t --prefix a/ --changes --status", &url));
-    assert!(lines.by_ref().take(5).eq(["t a/1=x", "t a/2=y", "live", "stale", "current"]));
+    let mut first = Vec::from_iter(lines.by_ref().take(5));
+    // The import has sent its keys to this release in parallel.
+    first[..2].sort();
+    assert_eq!(first, ["t a/1=x", "t a/2=y", "live", "stale", "current"]);
     nodes[0].kill();
     assert_eq!(stdout(&words("remove t --prefix a/", &url), ""), ["2"]);
     let mut removed = Vec::from_iter(lines.filter(|line| line.starts_with("t ")).take(2));
