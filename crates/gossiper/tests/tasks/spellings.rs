@@ -2,7 +2,7 @@
 //!
 //! spellings.py has sound and wrong algorithms, and generates their spellings from a seed. Each command must
 //! say the same about a generated spelling as about the plainest one. To try more of them, set
-//! `GOSSIPER_SPELLINGS` to a range of seeds, such as `100..200`.
+//! `GOSSIPER_SPELLINGS` to a range of seeds, such as `100..200`, and run `.ci/slow spellings -- --include-ignored`.
 
 use std::fs;
 use std::ops::Range;
@@ -83,7 +83,8 @@ fn expect_same_outcomes(first_seed: u64, algorithms: &[&str]) {
 }
 
 #[test]
-fn check_gives_each_rule_the_same_outcome() {
+#[ignore = ".ci/slow runs it"]
+fn long_run_check_gives_each_rule_the_same_outcome() {
     let algorithms = ["fanout", "fanout-returns", "failure", "failure-deaf", "hybrid", "beat"];
     expect_same_outcomes(1, &algorithms);
 }
@@ -128,7 +129,8 @@ fn test_finds_the_same_figures_and_reasons() {
 }
 
 #[test]
-fn compare_measures_the_same_figures() {
+#[ignore = ".ci/slow runs it"]
+fn long_run_compare_measures_the_same_figures() {
     let judge = |folder: &Folder, _: &str, program: &str| {
         let flags = "--virtual --json --seeds 1 --nodes 7 --loss 0.1 --time-limit 5";
         let text = verdict(

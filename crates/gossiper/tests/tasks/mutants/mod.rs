@@ -5,7 +5,8 @@ use std::process::Command;
 use super::{GOSSIPER, Permit, commands_max, python, root};
 
 #[test]
-fn a_mutant_passes_if_and_only_if_it_is_listed_as_sound() {
+#[ignore = ".ci/slow runs it"]
+fn long_run_a_mutant_passes_if_and_only_if_it_is_listed_as_sound() {
     let Some(python) = python() else { return };
     let measure = root().join("crates/gossiper/tests/tasks/mutants/measure.py");
     let _permit = Permit::wait_for(commands_max());
