@@ -242,7 +242,9 @@ impl Standing {
         if !self.status.is_proven {
             self.seek_proof(cx, others, comparison.has_witness, is_compared);
         }
-        if is_compared && self.is_witness() && members_up >= members.max(comparison.members) {
+        // A node that is alone can't tell whether it is a backup from before the others joined.
+        let has_met_all = connected > 0 && members_up >= members.max(comparison.members);
+        if is_compared && self.is_witness() && has_met_all {
             cx.log.set_unconfirmed_start(None);
         }
 
