@@ -6,7 +6,7 @@
 //!
 //! A node may only overwrite a value that it has merged, but a restored backup has forgotten its latest ones.
 //! So until a node has compared its values with all members, it writes a *provisional* key of this start. A node without
-//! other members always does.
+//! seeds and other members doesn't, because each of its starts would leave a tombstone for each reader.
 //!
 //! The reader exists while its [`Definition`] does. That value has a *generation*, and only
 //! acknowledgements of the same generation count. Two rules make a removal reset the reader:

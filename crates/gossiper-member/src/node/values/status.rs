@@ -98,6 +98,9 @@ pub(super) struct Standing {
     /// Whether the node has been current on its own in this run, and has since got no seed, and met no witness with
     /// other values.
     is_founder: bool,
+    /// The incarnation of this start, and whether the node has since compared its values with all other members.
+    incarnation: u64,
+    has_met_all: bool,
     /// Since when the node has had no witness, while it can't found a cluster either. A freeze begins this time again.
     waiting_since: Option<Instant>,
     /// Whether all other members have left or were forgotten. The node then expects no peer at the addresses to join.
@@ -127,6 +130,8 @@ impl Standing {
             },
             founding: Founding::default(),
             is_founder: false,
+            incarnation: past.incarnation,
+            has_met_all: false,
             waiting_since: None,
             is_last_member: past.is_last_member,
             contact: Contact::Alone,
@@ -242,11 +247,10 @@ impl Standing {
         if !self.status.is_proven {
             self.seek_proof(cx, others, comparison.has_witness, is_compared);
         }
-        // A node that is alone can't tell whether it is a backup from before the others joined.
-        let has_met_all = connected > 0 && members_up >= members.max(comparison.members);
-        if is_compared && self.is_witness() && has_met_all {
-            cx.log.set_unconfirmed_start(None);
-        }
+        // Being alone confirms nothing for later, because the node gets its seeds only after its start.
+        let are_all_up = connected > 0 && members_up >= members.max(comparison.members);
+        self.has_met_all |= is_compared && self.is_witness() && are_all_up;
+        cx.log.set_unconfirmed_start((others > 0 && !self.has_met_all).then_some(self.incarnation));
 
         let has_values = !self.status.is_new || others == 0;
         let is_cut_off =
