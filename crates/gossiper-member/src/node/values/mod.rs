@@ -174,7 +174,7 @@ impl Values {
 
     /// The node hasn't listened to its peers for a while, so their offers are out of date.
     fn compare_again(&mut self, cx: &mut Context) {
-        self.standing.doubt();
+        self.standing.recheck_peers();
         self.offers.ask_all(cx);
         self.history = History::Wanted;
         self.wake(cx);
@@ -217,7 +217,7 @@ impl Values {
     /// A member that is older than this node, and was unknown to it, may have values that no peer has.
     pub(super) fn on_known(&mut self, cx: &Context, peer: NodeId) {
         if peer < cx.me && !cx.peers.is_sparse {
-            self.standing.doubt();
+            self.standing.recheck_peers();
         }
     }
 

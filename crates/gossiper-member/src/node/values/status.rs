@@ -202,7 +202,7 @@ impl Standing {
     }
 
     /// The node must compare with all peers again before it is current.
-    pub(super) fn doubt(&mut self) {
+    pub(super) fn recheck_peers(&mut self) {
         self.status.currency = Currency::CatchingUp;
         self.contact = Contact::Interrupted;
         self.waiting_since = None;
