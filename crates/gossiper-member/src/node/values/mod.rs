@@ -17,7 +17,7 @@
 //!
 //! Previews are offered like all other changes, so a value spreads even if its original never arrives.
 //! Older peers make no offers, and the node waits for their whole [`history`]. The [`status`] follows from
-//! all this, and from the rule for [`founding`] a cluster.
+//! all this, from the node's [`phase`] of joining, and from the rule for [`founding`] a cluster.
 
 mod baselines;
 mod fetch;
@@ -25,6 +25,7 @@ pub(super) mod founding;
 mod history;
 mod locality;
 mod offers;
+mod phase;
 mod serve;
 pub(super) mod status;
 
@@ -193,8 +194,8 @@ impl Values {
         self.wake(cx);
     }
 
-    pub(super) fn on_seeds(&mut self, cx: &Context, seeds: Vec<Seed>) {
-        self.standing.set_seeds(seeds);
+    pub(super) fn on_seeds(&mut self, cx: &mut Context, seeds: Vec<Seed>) {
+        self.standing.set_seeds(cx, seeds);
         self.wake(cx);
     }
 

@@ -1,11 +1,13 @@
 //! Decides how current the node's values are, and whether it may answer reads of keys.
 
+use std::mem;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use gossiper_core::NodeId;
 
 use super::founding::{Awaited, Founding, Seed};
+use super::phase::{self, Company, Facts, Phase, Reads};
 use crate::cluster::members::Members;
 use crate::format::values::Roll;
 use crate::model::bugs::Bug;
@@ -85,23 +87,34 @@ enum Contact {
     Interrupted,
 }
 
-/// Derives the [`Status`] from the connections and the [`Comparison`].
+/// How many nodes the cluster has, by this node's knowledge.
+#[derive(Clone, Copy, Debug)]
+struct Headcount {
+    /// See [`Status::members`] and [`Status::members_up`].
+    members: usize,
+    members_up: usize,
+    /// How many other nodes the node expects, by its member list, the lists of its peers, or its seeds.
+    others: usize,
+}
+
+/// Derives the [`Status`] from the connections, the [`Comparison`], and the node's [`Phase`].
 ///
 /// Becoming current takes an answer from every connected peer. Staying current only takes that no peer is
 /// known to be ahead, so a member that joins or returns doesn't disturb the others.
 ///
-/// Invariants: a node without values isn't caught up, and neither is one that is no witness. `is_new` never comes
-/// back, and `is_proven` never goes, not after a restart either.
+/// Invariants: a node without values isn't caught up, and neither is one that is no witness. Only
+/// [`enter`](Self::enter) changes the phase, so the log's note always agrees with it.
 pub(super) struct Standing {
-    status: Status,
+    phase: Phase,
+    /// The results of the last [`update`](Self::update).
+    currency: Currency,
+    headcount: Headcount,
+    has_values: bool,
     founding: Founding,
-    /// Whether the node has been current on its own in this run, and has since got no seed, and met no witness with
-    /// other values.
-    is_founder: bool,
     /// The incarnation of this start, and whether the node has since compared its values with all other members.
     incarnation: u64,
     has_met_all: bool,
-    /// Since when the node has had no witness, while it can't found a cluster either. A freeze begins this time again.
+    /// Since when the node [must wait](phase::must_wait). A freeze begins this time again.
     waiting_since: Option<Instant>,
     /// Whether all other members have left or were forgotten. The node then expects no peer at the addresses to join.
     is_last_member: bool,
@@ -118,18 +131,13 @@ pub(super) struct Standing {
 
 impl Standing {
     pub(super) fn new(past: &Past, members: usize) -> Self {
-        let (currency, is_new, is_proven) = (Currency::CatchingUp, past.is_new, past.is_proven);
+        let reads = if past.is_new { Reads::Wait } else { Reads::Served };
         Self {
-            status: Status {
-                currency,
-                members_up: 1,
-                members,
-                has_values: !is_new,
-                is_new,
-                is_proven,
-            },
+            phase: if past.is_proven { Phase::Proven } else { Phase::Joining(reads) },
+            currency: Currency::CatchingUp,
+            headcount: Headcount { members, members_up: 1, others: members - 1 },
+            has_values: reads == Reads::Served,
             founding: Founding::default(),
-            is_founder: false,
             incarnation: past.incarnation,
             has_met_all: false,
             waiting_since: None,
@@ -144,16 +152,22 @@ impl Standing {
     }
 
     pub(super) fn status(&self) -> Status {
-        self.status
+        Status {
+            currency: self.currency,
+            members_up: self.headcount.members_up,
+            members: self.headcount.members,
+            has_values: self.has_values,
+            is_new: self.phase.reads() == Reads::Wait,
+            is_proven: self.is_proven(),
+        }
     }
 
     pub(super) fn next_wakeup(&self) -> Option<Instant> {
         self.waits_until
     }
 
-    /// Whether the node has been current, so that empty peers may trust its values.
-    fn is_witness(&self) -> bool {
-        self.status.is_proven || self.is_founder
+    fn is_proven(&self) -> bool {
+        self.phase == Phase::Proven
     }
 
     /// Whether the node needs a witness or an answer from some seed before it can be current.
@@ -167,18 +181,20 @@ impl Standing {
 
     /// The roll for the node's offers. A witness has none.
     pub(super) fn roll(&self) -> Option<Roll> {
-        (!self.is_witness()).then(|| self.founding.roll())
+        (!self.phase.is_witness()).then(|| self.founding.roll())
     }
 
     pub(super) fn on_roll(&mut self, from: NodeId, roll: Option<Roll>) {
-        if !self.status.is_proven {
+        if !self.is_proven() {
             self.founding.on_roll(from, roll);
         }
     }
 
-    pub(super) fn set_seeds(&mut self, seeds: Vec<Seed>) {
+    pub(super) fn set_seeds(&mut self, cx: &mut Context, seeds: Vec<Seed>) {
         self.founding.set_seeds(seeds);
-        self.is_founder &= self.founding.joins() == 0;
+        if self.founding.joins() > 0 {
+            self.enter(cx, phase::after_seed(self.phase));
+        }
     }
 
     /// Takes the numbers from the member list. Returns whether they have changed.
@@ -186,10 +202,10 @@ impl Standing {
         let before = (self.listed, self.listed_up, self.is_last_member);
         self.listed = members.count();
         self.listed_up = members.status().filter(|member| member.is_up).count();
-        if !self.status.is_proven {
+        if !self.is_proven() {
             self.founding.on_members(cx, members);
         }
-        let is_last = self.status.is_proven
+        let is_last = self.is_proven()
             && self.listed == 1
             && (self.is_last_member || members.is_left_alone());
         if self.is_last_member != is_last {
@@ -203,23 +219,60 @@ impl Standing {
 
     /// The node must compare with all peers again before it is current.
     pub(super) fn recheck_peers(&mut self) {
-        self.status.currency = Currency::CatchingUp;
+        self.currency = Currency::CatchingUp;
         self.contact = Contact::Interrupted;
         self.waiting_since = None;
     }
 
-    /// A new node that waits for nothing founds a cluster with its first message.
     pub(super) fn on_published(&mut self, cx: &mut Context) {
-        if !self.status.is_proven && self.is_founder && self.status.has_values && !self.is_waiting()
-        {
-            self.prove(cx);
+        let is_ready = self.has_values && !self.is_waiting();
+        self.enter(cx, phase::after_publishing(self.phase, is_ready));
+    }
+
+    /// Gathers the facts, moves on to the next phase, and derives the status.
+    pub(super) fn update(&mut self, cx: &mut Context, comparison: Comparison) {
+        let now = cx.now.at;
+        self.track_connections(cx.peers.connected().count(), now);
+        self.headcount = self.count_heads(cx, comparison);
+        self.waits_until = self.end_of_patience(comparison).filter(|&until| now < until);
+        let company = self.company(comparison);
+
+        if !self.is_proven() {
+            let facts = Facts {
+                company,
+                has_witness: comparison.has_witness,
+                is_behind: comparison.is_behind,
+                has_all_seeds: self.founding.call_roll(cx) || Bug::EmptyNodesVouch.is_back(),
+                is_overdue: self.waiting_since.is_some_and(|since| now - since >= JOIN_TIMEOUT),
+            };
+            let must_wait = phase::must_wait(self.phase, facts);
+            self.waiting_since = must_wait.then(|| self.waiting_since.unwrap_or(now));
+            self.enter(cx, phase::next(self.phase, facts));
+        }
+
+        // Being alone confirms nothing for later, because the node gets its seeds only after its start.
+        let Headcount { members, members_up, others } = self.headcount;
+        let are_all_up = members_up >= members.max(comparison.members);
+        self.has_met_all |= company == Company::Compared && self.phase.is_witness() && are_all_up;
+        cx.log.set_unconfirmed_start((others > 0 && !self.has_met_all).then_some(self.incarnation));
+
+        self.has_values = self.phase.reads() == Reads::Served || company == Company::Alone;
+        let can_store = cx.backlog.failure(now).is_none();
+        self.currency = self.next_currency(company, comparison, can_store);
+    }
+
+    /// Changes the phase, and notes for the next start how far the node has come.
+    fn enter(&mut self, cx: &mut Context, next: Phase) {
+        let previous = mem::replace(&mut self.phase, next);
+        if next == Phase::Proven && previous != Phase::Proven {
+            cx.batch.notes.push((JOINING, Bytes::new()));
+        } else if next.reads() != previous.reads() {
+            cx.batch.notes.push((JOINING, Bytes::copy_from_slice(&SERVING.to_le_bytes())));
         }
     }
 
-    pub(super) fn update(&mut self, cx: &mut Context, comparison: Comparison) {
-        let (now, connected) = (cx.now.at, cx.peers.connected().count());
-        self.track_connections(connected, now);
-        let known = cx.peers.len() + 1;
+    fn count_heads(&self, cx: &Context, comparison: Comparison) -> Headcount {
+        let (connected, known) = (self.connected, cx.peers.len() + 1);
         let members =
             if cx.peers.is_sparse || connected == 0 { self.listed.max(known) } else { known };
         let members_up = if cx.peers.is_sparse && connected > 0 {
@@ -228,42 +281,33 @@ impl Standing {
             connected + 1
         };
         let joins = if self.is_last_member { 0 } else { self.founding.joins() };
-        let others = (members.max(comparison.members) - 1).max(joins);
-        // A node that meets an older cluster's values has only lost its data.
-        let has_met_cluster = comparison.has_witness && comparison.is_behind;
-        self.is_founder = others == 0 || self.is_founder && !has_met_cluster;
+        Headcount { members, members_up, others: (members.max(comparison.members) - 1).max(joins) }
+    }
 
-        self.waits_until = None;
-        let is_compared = match self.contact {
-            Contact::Alone | Contact::Interrupted => others == 0,
-            Contact::Connected(since) => {
-                let until = since + self.patience(connected < others, comparison.has_witness);
-                // A connection also ends when another one replaces it, and its peer may be ahead.
-                let until = self.lost_at.map_or(until, |at| until.max(at + OTHERS_CONNECT_IN));
-                self.waits_until = Some(until).filter(|&until| now < until);
-                self.waits_until.is_none() && !comparison.is_open && !comparison.is_behind
-            }
-        };
-        if !self.status.is_proven {
-            self.seek_proof(cx, others, comparison.has_witness, is_compared);
+    fn company(&self, comparison: Comparison) -> Company {
+        if self.headcount.others == 0 {
+            Company::Alone
+        } else if self.connected == 0 {
+            Company::Unreached
+        } else if self.waits_until.is_some() || comparison.is_open || comparison.is_behind {
+            Company::Comparing
+        } else {
+            Company::Compared
         }
-        // Being alone confirms nothing for later, because the node gets its seeds only after its start.
-        let are_all_up = connected > 0 && members_up >= members.max(comparison.members);
-        self.has_met_all |= is_compared && self.is_witness() && are_all_up;
-        cx.log.set_unconfirmed_start((others > 0 && !self.has_met_all).then_some(self.incarnation));
+    }
 
-        let has_values = !self.status.is_new || others == 0;
-        let is_cut_off =
-            self.is_waiting() || others > 0 && (connected == 0 || 2 * members_up < members);
-        let stays_current = self.status.currency == Currency::CaughtUp && !comparison.is_behind;
-        let currency = if cx.backlog.failure(now).is_some() || has_values && is_cut_off {
+    fn next_currency(&self, company: Company, comparison: Comparison, can_store: bool) -> Currency {
+        let is_minority = 2 * self.headcount.members_up < self.headcount.members;
+        let is_cut_off = self.is_waiting() || company == Company::Unreached || is_minority;
+        let is_compared = matches!(company, Company::Alone | Company::Compared);
+        let stays_current = self.currency == Currency::CaughtUp && !comparison.is_behind;
+        if !can_store || self.has_values && is_cut_off {
             Currency::Isolated
-        } else if has_values && self.is_witness() && (is_compared || stays_current) {
+        } else if self.has_values && self.phase.is_witness() && (is_compared || stays_current) {
             Currency::CaughtUp
         } else {
             Currency::CatchingUp
-        };
-        self.status = Status { currency, members_up, members, has_values, ..self.status };
+        }
     }
 
     fn track_connections(&mut self, connected: usize, now: Instant) {
@@ -278,44 +322,19 @@ impl Standing {
         }
     }
 
-    /// How long after its first connection the node waits for further ones. Nodes that have restarted
+    /// Until when a node with a connection waits for further ones. Nodes that have restarted
     /// empty together can find each other first, so the word of a joining peer counts for less.
-    fn patience(&self, is_any_missing: bool, has_witness: bool) -> Duration {
-        let is_vouched_for = has_witness || self.is_witness();
-        match (is_vouched_for, is_any_missing) {
+    fn end_of_patience(&self, comparison: Comparison) -> Option<Instant> {
+        let Contact::Connected(since) = self.contact else { return None };
+        let is_vouched_for = comparison.has_witness || self.phase.is_witness();
+        let is_any_missing = self.connected < self.headcount.others;
+        let patience = match (is_vouched_for, is_any_missing) {
             (true, false) => Duration::ZERO,
             (true, true) | (false, false) => OTHERS_CONNECT_IN,
             (false, true) => CONNECTS_IN,
-        }
-    }
-
-    /// Applies the rule for [founding](super::founding) a cluster. Time alone only ends the wait of reads.
-    fn seek_proof(
-        &mut self,
-        cx: &mut Context,
-        others: usize,
-        has_witness: bool,
-        is_compared: bool,
-    ) {
-        let (now, is_connected) = (cx.now.at, self.connected > 0);
-        let has_all_seeds = self.founding.call_roll(cx) || Bug::EmptyNodesVouch.is_back();
-        // A founder that has lost its first peer waits like any empty node, because that peer may have had data.
-        if others == 0 || has_witness || is_connected && (self.is_founder || has_all_seeds) {
-            self.waiting_since = None;
-            if is_connected && is_compared {
-                self.prove(cx);
-            }
-            return;
-        }
-        let is_overdue = now - *self.waiting_since.get_or_insert(now) >= JOIN_TIMEOUT;
-        if self.status.is_new && is_overdue && (is_compared || !is_connected) {
-            self.status.is_new = false;
-            cx.batch.notes.push((JOINING, Bytes::copy_from_slice(&SERVING.to_le_bytes())));
-        }
-    }
-
-    fn prove(&mut self, cx: &mut Context) {
-        (self.status.is_new, self.status.is_proven) = (false, true);
-        cx.batch.notes.push((JOINING, Bytes::new()));
+        };
+        // A connection also ends when another one replaces it, and its peer may be ahead.
+        let replaced_by = self.lost_at.map(|at| at + OTHERS_CONNECT_IN);
+        Some(since + patience).max(replaced_by)
     }
 }
