@@ -20,6 +20,7 @@
 //! all this, from the node's [`phase`] of joining, and from the rule for [`founding`] a cluster.
 
 mod baselines;
+mod confirmation;
 mod fetch;
 pub(super) mod founding;
 mod history;
@@ -127,7 +128,6 @@ pub(super) struct Values {
 impl Values {
     pub(super) fn new(cx: &Context, past: &Past) -> Self {
         let others = past.members.iter().filter(|it| !it.has_left && it.number != cx.me).count();
-        cx.log.set_unconfirmed_start(Some(past.incarnation));
         Self {
             standing: Standing::new(past, others + 1),
             offers: Offers::default(),

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use gossiper_core::NodeId;
 
+use super::confirmation::Confirmation;
 use super::founding::{Awaited, Founding, Seed};
 use super::phase::{self, Company, Facts, Phase, Reads};
 use crate::cluster::members::Members;
@@ -111,9 +112,7 @@ pub(super) struct Standing {
     headcount: Headcount,
     has_values: bool,
     founding: Founding,
-    /// The incarnation of this start, and whether the node has since compared its values with all other members.
-    incarnation: u64,
-    has_met_all: bool,
+    confirmation: Confirmation,
     /// Since when the node [must wait](phase::must_wait). A freeze begins this time again.
     waiting_since: Option<Instant>,
     /// Whether all other members have left or were forgotten. The node then expects no peer at the addresses to join.
@@ -138,8 +137,7 @@ impl Standing {
             headcount: Headcount { members, members_up: 1, others: members - 1 },
             has_values: reads == Reads::Served,
             founding: Founding::default(),
-            incarnation: past.incarnation,
-            has_met_all: false,
+            confirmation: Confirmation::new(past.incarnation),
             waiting_since: None,
             is_last_member: past.is_last_member,
             contact: Contact::Alone,
@@ -250,11 +248,10 @@ impl Standing {
             self.enter(cx, phase::next(self.phase, facts));
         }
 
-        // Being alone confirms nothing for later, because the node gets its seeds only after its start.
-        let Headcount { members, members_up, others } = self.headcount;
+        let Headcount { members, members_up, .. } = self.headcount;
         let are_all_up = members_up >= members.max(comparison.members);
-        self.has_met_all |= company == Company::Compared && self.phase.is_witness() && are_all_up;
-        cx.log.set_unconfirmed_start((others > 0 && !self.has_met_all).then_some(self.incarnation));
+        let meets_all = company == Company::Compared && self.phase.is_witness() && are_all_up;
+        self.confirmation.update(cx, company == Company::Alone, meets_all);
 
         self.has_values = self.phase.reads() == Reads::Served || company == Company::Alone;
         let can_store = cx.backlog.failure(now).is_none();

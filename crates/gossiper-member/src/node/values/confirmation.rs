@@ -1,0 +1,28 @@
+//! Decides whether the node may overwrite its own acknowledgements of readers. See [`Reader`](crate::log::Reader).
+
+use crate::node::context::Context;
+
+/// Whether this start of the node is *confirmed*: no other node can have an acknowledgement that this node has written,
+/// and has forgotten because its folder is a restored backup. Until then, acknowledgements get provisional keys.
+///
+/// The host reads the answer from the log in other threads. Only [`update`](Self::update) writes it there, and the node
+/// calls that before the host gets to see the node.
+pub(super) struct Confirmation {
+    /// The incarnation of this start, which names its provisional keys.
+    incarnation: u64,
+    /// Whether the node has had the values of all other nodes at some time since its start.
+    has_met_all: bool,
+}
+
+impl Confirmation {
+    pub(super) fn new(incarnation: u64) -> Self {
+        Self { incarnation, has_met_all: false }
+    }
+
+    /// Being alone confirms nothing for later, because the node gets its seeds only after its start.
+    pub(super) fn update(&mut self, cx: &Context, is_alone: bool, meets_all: bool) {
+        self.has_met_all |= meets_all;
+        let is_confirmed = is_alone || self.has_met_all;
+        cx.log.set_unconfirmed_start((!is_confirmed).then_some(self.incarnation));
+    }
+}
