@@ -143,6 +143,7 @@ mod receive;
 mod rng;
 mod rounds;
 mod route;
+mod schedule;
 mod spread;
 mod stats;
 mod store;

@@ -10,6 +10,7 @@ use crate::members::Roster;
 use crate::overlay::{Attachment, Overlay, Place};
 use crate::peers::Peers;
 use crate::rng::Rng;
+use crate::schedule::Schedule;
 use crate::store::{Delivery, Store, ValueIx};
 use crate::streams::Streams;
 use crate::transfer::Transfer;
@@ -83,13 +84,7 @@ pub struct Node {
 
     /// When the next link needs attention.
     links_due: Option<Instant>,
-    /// When the last timed round was due.
-    pub(crate) last_round: Instant,
-    /// How many values the node had at the last two timed rounds, the earlier one first.
-    pub(crate) known_at_rounds: (usize, usize),
-    /// When the tree last failed: a neighbor fell silent, or gossip brought a value before the
-    /// tree.
-    pub(crate) trouble_at: Option<Instant>,
+    pub(crate) schedule: Schedule,
     /// The peer that sends what this node lacks, and until when the node asks no other peer.
     pub(crate) catching_up: (NodeId, Instant),
     /// The peers that catch up with this node.
@@ -159,9 +154,7 @@ impl Node {
             backlog: VecDeque::new(),
             unshared: Unshared::default(),
             links_due: None,
-            last_round: now,
-            known_at_rounds: (0, 0),
-            trouble_at: None,
+            schedule: Schedule::new(now),
             catching_up: (NodeId::GUEST, now),
             transfers: BTreeMap::new(),
         };
@@ -275,7 +268,7 @@ impl Node {
         if zones != self.zones {
             self.zones = zones;
             // Until all nodes know the same zones, some may miss values.
-            self.trouble_at = Some(self.now);
+            self.schedule.on_tree_failure(self.now);
             self.refresh_overlay();
             self.links_due = Some(self.now);
         }
@@ -482,7 +475,7 @@ impl Node {
     fn on_peer_up(&mut self, peer: NodeId) {
         if self.members.add(peer) {
             // Until all nodes know the new peer, it may miss values.
-            self.trouble_at = Some(self.now);
+            self.schedule.on_tree_failure(self.now);
             self.refresh_overlay();
             if self.overlay.attachment() == Attachment::ByChild {
                 self.link(peer).doubt();
@@ -495,7 +488,7 @@ impl Node {
     fn on_unreachable(&mut self, peer: NodeId) {
         self.transfers.remove(&peer);
         // The peer may not have passed on what it has acknowledged.
-        self.trouble_at = Some(self.now);
+        self.schedule.on_tree_failure(self.now);
         if self.overlay.is_far(peer) && self.members.is_peer(peer) {
             // Otherwise, a border would try each node of a lost zone for a whole time-out.
             self.link(peer);

@@ -142,7 +142,7 @@ impl Node {
             id.iter().for_each(|id| self.note_speaker(id.origin));
         }
         if !is_on_link && is_quiet && !new.is_empty() {
-            self.trouble_at = Some(self.now);
+            self.schedule.on_tree_failure(self.now);
         }
         for gone in &frame.forgotten {
             if let Some(rumors) = self.give_up(gone) {

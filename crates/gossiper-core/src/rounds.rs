@@ -25,22 +25,12 @@ use core::time::Duration;
 use crate::node::Node;
 use crate::overlay::Attachment;
 use crate::peers::Speaks;
+use crate::schedule::Trust;
 use crate::streams::RANGES_MAX;
 use crate::{Frame, Instant, Message, NodeId, Strategy, StreamDigest, Summary};
 
 /// How many bytes of payload fit into a plain sync. The next one to the same peer continues.
 const SYNC_BYTES_MAX: usize = 1 << 20;
-
-/// After the tree has failed, no round is skipped for this many intervals. A guess.
-const TROUBLED_ROUNDS: u32 = 5;
-
-/// While all is well, one round in this many takes place, and in a quiet cluster even fewer. If a
-/// neighbor is another program or dead, rounds become as rare as this, but no rarer. A guess.
-const WELL_ROUNDS: u64 = 20;
-
-/// For each period of this many intervals without a new value, a node skips one more round on
-/// average. A guess: with 1, it took minutes to notice a relay that had stopped forwarding.
-const CALM_ROUNDS: u32 = 4;
 
 /// With zones, one partner in this many is drawn from the whole cluster, and the others from the own
 /// zone. While new values keep coming, a far node lacks mostly what is on its way to it.
@@ -51,7 +41,7 @@ impl Node {
     /// When the next timed round is due.
     pub(crate) fn next_round(&self) -> Option<Instant> {
         let has_rounds = matches!(self.config.strategy, Strategy::Gossip | Strategy::Hybrid);
-        has_rounds.then(|| self.last_round + self.round_interval())
+        has_rounds.then(|| self.schedule.next_round(self.round_interval()))
     }
 
     fn round_interval(&self) -> Duration {
@@ -64,29 +54,17 @@ impl Node {
         if self.next_round().is_none_or(|at| at > self.now) {
             return;
         }
-        self.last_round = self.now;
-        self.known_at_rounds = (self.known_at_rounds.1, self.store.len());
+        self.schedule.on_round(self.now, self.store.len());
         if !self.overlay.is_tree() {
             return self.begin_round(true);
         }
-        let interval = self.round_interval();
-        let calm = interval.saturating_mul(CALM_ROUNDS).as_nanos();
-        let quiet = ((self.now - self.learned_at).as_nanos() / calm) as u64;
-        // If the uplink has died, no other node may be able to bypass it, and this node just sees silence.
-        let is_on_its_own = self.overlay.attachment() == Attachment::ByChild;
-        let is_troubled = self.is_troubled() || is_on_its_own && self.is_quiet();
-        let is_well = !is_troubled && self.is_well();
-        let one_in = match () {
-            () if is_troubled => 1,
-            () if is_well && is_on_its_own => WELL_ROUNDS,
-            () if is_well => quiet.max(WELL_ROUNDS.min(self.members.peer_count() as u64)),
-            () => quiet.min(WELL_ROUNDS),
-        };
-        let is_skipped = self.rng.below(one_in.max(1) as usize) != 0;
+        let (trust, quiet) = (self.trust(), self.now - self.learned_at);
+        let one_in = trust.one_round_in(quiet, self.round_interval(), self.members.peer_count());
+        let is_skipped = self.rng.below(one_in as usize) != 0;
         if is_skipped {
             return;
         }
-        if !is_well {
+        if matches!(trust, Trust::Troubled | Trust::Unconfirmed) {
             return self.begin_round(true);
         }
         // All neighbors answer and agree, so a full round would find nothing. An occasional one
@@ -120,8 +98,21 @@ impl Node {
 
     /// Whether the tree has failed recently.
     pub(crate) fn is_troubled(&self) -> bool {
-        let troubled = self.round_interval().saturating_mul(TROUBLED_ROUNDS);
-        self.trouble_at.is_some_and(|at| self.now - at <= troubled)
+        self.schedule.is_troubled(self.now, self.round_interval())
+    }
+
+    fn trust(&self) -> Trust {
+        // If the uplink has died, no other node may be able to bypass it, and this node just sees silence.
+        let is_on_its_own = self.overlay.attachment() == Attachment::ByChild;
+        if self.is_troubled() || is_on_its_own && self.is_quiet() {
+            Trust::Troubled
+        } else if !self.is_well() {
+            Trust::Unconfirmed
+        } else if is_on_its_own {
+            Trust::WellOnItsOwn
+        } else {
+            Trust::Well
+        }
     }
 
     /// Whether the tree works, as far as the node can tell:

@@ -111,7 +111,7 @@ impl Node {
         }
         for detour in now.detours.iter().filter(|detour| !known.detours.contains(detour)) {
             self.link(detour.entry).doubt();
-            self.trouble_at = Some(self.now);
+            self.schedule.on_tree_failure(self.now);
         }
         if let Some(partner) = now.partner() {
             self.link(partner).compares = true;
@@ -375,7 +375,7 @@ impl Node {
         let rates = Rates::of(&self.config);
         let Some(link) = self.links.get_mut(&peer) else { return };
         let undelivered = link.suspect(self.now, &rates);
-        self.trouble_at = Some(self.now);
+        self.schedule.on_tree_failure(self.now);
         self.unmeasured_suspects += u32::from(self.usual_rtt.is_none());
         let before = self.place.clone();
         self.refresh_place();

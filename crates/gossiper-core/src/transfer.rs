@@ -258,7 +258,7 @@ impl Node {
     /// If a peer lacks rumors in a quiet moment, the tree has failed.
     fn note_trouble(&mut self, answer: &Frame) {
         if !answer.rumors.is_empty() && self.is_quiet() {
-            self.trouble_at = Some(self.now);
+            self.schedule.on_tree_failure(self.now);
         }
     }
 
@@ -272,8 +272,9 @@ impl Node {
         } else {
             self.is_troubled() || self.store.size(value) < LARGE
         };
-        let is_settled =
-            (value.0 as usize) < self.known_at_rounds.0 || is_urgent || self.next_round().is_none();
+        let is_settled = (value.0 as usize) < self.schedule.settled()
+            || is_urgent
+            || self.next_round().is_none();
         is_settled && under_way.binary_search(&value).is_err() && !self.unreadable.contains(&value)
     }
 }
