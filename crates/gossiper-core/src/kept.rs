@@ -128,7 +128,6 @@ impl Node {
     /// message would carry such a payload without its name, and each copy would then count as a new rumor.
     pub(crate) fn speak_only_frames(&mut self) {
         if !mem::replace(&mut self.config.only_frames, true) {
-            self.peers.assume_frames();
             self.refresh_place();
         }
     }

@@ -122,7 +122,6 @@ impl Node {
     ) -> Self {
         let mut rng = Rng::new(seed);
         let hash_seed = rng.next_u64();
-        let only_frames = config.only_frames;
         let mut node = Self {
             me: id,
             streams: Streams::new(id, incarnation, hash_seed, config.streams_max),
@@ -142,7 +141,7 @@ impl Node {
             overlay: Overlay::Random,
             shape: Shape::default(),
             zones: Zones::default(),
-            peers: Peers::new(hash_seed, only_frames),
+            peers: Peers::new(hash_seed),
             place: Place::default(),
             links: BTreeMap::new(),
             usual_rtt: None,
@@ -440,7 +439,7 @@ impl Node {
             return None;
         }
         let id = self.number_message((to != NodeId::GUEST).then_some(to));
-        let dialect = (announces || self.peers.speaks_frames(to)).then_some(crate::DIALECT);
+        let dialect = (announces || self.speaks_frames(to)).then_some(crate::DIALECT);
         self.outbox.push(Output::Send { to, id, dialect, message });
         Some(id)
     }

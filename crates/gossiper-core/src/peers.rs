@@ -9,6 +9,7 @@ use core::time::Duration;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
+use crate::node::Node;
 use crate::{DIALECT, Instant, NodeId};
 
 /// Outside of a computed tree, the first pushes to a peer after a pause announce nothing, nor do
@@ -53,30 +54,28 @@ impl Peer {
 /// The peers that this node has sent to or heard from.
 #[derive(Debug)]
 pub(crate) struct Peers {
-    only_frames: bool,
     peers: HashMap<NodeId, Peer, FixedState>,
 }
 
-impl Peers {
-    pub(crate) fn new(seed: u64, only_frames: bool) -> Self {
-        Self { only_frames, peers: HashMap::with_hasher(FixedState::with_seed(seed)) }
-    }
-
-    /// From now on, all peers count as understanding frames.
-    pub(crate) fn assume_frames(&mut self) {
-        self.only_frames = true;
-    }
-
+impl Node {
+    /// The messages that a peer understands.
     pub(crate) fn speaks(&self, peer: NodeId) -> Speaks {
-        match self.peers.get(&peer) {
-            _ if self.only_frames => Speaks::Frames,
-            Some(peer) => peer.speaks,
-            None => Speaks::Unknown,
-        }
+        if self.config.only_frames { Speaks::Frames } else { self.peers.shown_by(peer) }
     }
 
     pub(crate) fn speaks_frames(&self, peer: NodeId) -> bool {
         self.speaks(peer) == Speaks::Frames
+    }
+}
+
+impl Peers {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self { peers: HashMap::with_hasher(FixedState::with_seed(seed)) }
+    }
+
+    /// The messages that a peer has shown to understand.
+    fn shown_by(&self, peer: NodeId) -> Speaks {
+        self.peers.get(&peer).map_or(Speaks::Unknown, |peer| peer.speaks)
     }
 
     /// Returns whether the next push should announce that this node understands frames.
@@ -156,32 +155,33 @@ mod tests {
 
     #[test]
     fn the_first_pushes_after_a_quiet_time_announce_nothing_outside_of_a_computed_tree() {
-        let mut peers = Peers::new(7, false);
+        let mut peers = Peers::new(7);
         for start in [Instant::START, Instant::START + QUIET] {
             let announced = (0..6).filter(|_| peers.announces_on_push(PEER, false, start));
             assert_eq!(announced.count(), 2);
         }
-        assert!(Peers::new(7, false).announces_on_push(PEER, true, Instant::START));
+        assert!(Peers::new(7).announces_on_push(PEER, true, Instant::START));
     }
 
     #[test]
     fn the_first_timed_syncs_announce_nothing_outside_of_a_computed_tree() {
-        let mut peers = Peers::new(7, false);
+        let mut peers = Peers::new(7);
         assert_eq!((0..6).filter(|_| peers.announces_on_sync(PEER, false)).count(), 2);
-        assert!(Peers::new(7, false).announces_on_sync(PEER, true));
+        assert!(Peers::new(7).announces_on_sync(PEER, true));
     }
 
     #[test]
     fn a_peer_that_answers_an_announcement_without_one_is_another_program() {
-        let mut peers = Peers::new(7, false);
+        let mut peers = Peers::new(7);
         assert!(!peers.on_heard(PEER, None, false));
-        assert_eq!(peers.speaks(PEER), Speaks::Unknown);
+        assert_eq!(peers.shown_by(PEER), Speaks::Unknown);
         peers.announces_on_sync(PEER, true);
         assert!(peers.on_heard(PEER, None, false));
-        assert_eq!(peers.speaks(PEER), Speaks::Plain);
+        assert_eq!(peers.shown_by(PEER), Speaks::Plain);
         assert!(peers.on_heard(PEER, Some(DIALECT), false));
         // An earlier message may arrive late.
-        assert!(!peers.on_heard(PEER, None, false) && peers.speaks_frames(PEER));
+        assert!(!peers.on_heard(PEER, None, false));
+        assert_eq!(peers.shown_by(PEER), Speaks::Frames);
         assert!(peers.on_heard(PEER, None, true));
     }
 }

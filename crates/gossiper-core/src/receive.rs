@@ -72,7 +72,7 @@ impl Node {
                 if let Some(of) = id {
                     self.send(from, Message::SyncOk { of, new_count }, false);
                 }
-                if self.peers.speaks_frames(from) {
+                if self.speaks_frames(from) {
                     self.ask_for_difference(from);
                 }
             }

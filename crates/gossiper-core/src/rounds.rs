@@ -128,7 +128,7 @@ impl Node {
             && self.place.uplink.is_some()
             && self.now - self.started_at < self.round_interval().saturating_mul(2);
         is_new
-            || self.place.neighbors.iter().all(|&peer| self.peers.speaks_frames(peer))
+            || self.place.neighbors.iter().all(|&peer| self.speaks_frames(peer))
                 && match &self.place.uplink {
                     Some(uplink) => has_told(uplink),
                     None => self.place.targets().any(|peer| has_told(&peer)),
@@ -151,7 +151,7 @@ impl Node {
         let drawn = self.draw_partners(self.config.fanout);
         let is_computed = self.overlay.is_computed();
         for to in drawn {
-            match self.peers.speaks(to) {
+            match self.speaks(to) {
                 Speaks::Frames => self.ask_for_difference(to),
                 Speaks::Unknown if is_computed && is_timed => self.ask(to),
                 Speaks::Unknown | Speaks::Plain => self.sync(to, is_timed),
@@ -161,7 +161,7 @@ impl Node {
 
     /// Asks a peer for values that this node lacks.
     fn ask(&mut self, peer: NodeId) {
-        match self.peers.speaks(peer) {
+        match self.speaks(peer) {
             Speaks::Frames => self.ask_for_difference(peer),
             Speaks::Unknown => {
                 // A gossiper node answers this with what is missing here.

@@ -60,7 +60,7 @@ impl Node {
             if Some(to) == from || is_served {
                 continue;
             }
-            let may_speak_frames = match self.peers.speaks(to) {
+            let may_speak_frames = match self.speaks(to) {
                 Speaks::Frames => true,
                 Speaks::Unknown => is_computed && self.link(to).plain.len() >= PLAIN_MAX,
                 Speaks::Plain => false,

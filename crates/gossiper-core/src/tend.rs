@@ -20,7 +20,7 @@ use crate::link::{
 };
 use crate::node::Node;
 use crate::overlay::{Attachment, Overlay, Place, View};
-use crate::peers::{Peers, Speaks};
+use crate::peers::Speaks;
 use crate::store::ValueIx;
 use crate::{Frame, Instant, Message, MessageId, NodeId, Output, Rumor, Strategy};
 
@@ -33,41 +33,38 @@ const BURST: u32 = 4;
 const FIRST_DIGEST: Duration = Duration::from_secs(1);
 
 /// The links and peers, as the overlay sees them.
-pub(crate) struct Watched<'a> {
-    links: &'a alloc::collections::BTreeMap<NodeId, Box<Link>>,
-    peers: &'a Peers,
-}
+pub(crate) struct Watched<'a>(&'a Node);
 
 impl View for Watched<'_> {
     fn is_suspect(&self, peer: NodeId) -> bool {
-        self.links.get(&peer).is_some_and(|link| link.is_suspect())
+        self.0.links.get(&peer).is_some_and(|link| link.is_suspect())
     }
 
     fn is_leaf(&self, peer: NodeId) -> bool {
-        self.peers.speaks(peer) == Speaks::Plain || self.uplink_of(peer) == Some(peer)
+        self.0.speaks(peer) == Speaks::Plain || self.uplink_of(peer) == Some(peer)
     }
 
     fn uplink_of(&self, peer: NodeId) -> Option<NodeId> {
-        self.links.get(&peer)?.uplink()
+        self.0.links.get(&peer)?.uplink()
     }
 
     fn is_root(&self, peer: NodeId) -> bool {
-        self.links.get(&peer).is_some_and(|link| link.is_root())
+        self.0.links.get(&peer).is_some_and(|link| link.is_root())
     }
 
     fn has_outlasted(&self, peer: NodeId, suspect: NodeId) -> bool {
-        let since = self.links.get(&suspect).and_then(|link| link.suspect_since());
-        self.links.get(&peer).and_then(|link| link.answered()) > since
+        let since = self.0.links.get(&suspect).and_then(|link| link.suspect_since());
+        self.0.links.get(&peer).and_then(|link| link.answered()) > since
     }
 
     fn remarkable(&self) -> impl Iterator<Item = NodeId> {
-        self.links.keys().copied()
+        self.0.links.keys().copied()
     }
 }
 
 impl Node {
     pub(crate) fn watched(&self) -> Watched<'_> {
-        Watched { links: &self.links, peers: &self.peers }
+        Watched(self)
     }
 
     /// Updates the node's place in the tree. The old and the new uplink soon get a frame that shows
@@ -81,7 +78,7 @@ impl Node {
         let is_computed = self.overlay.is_computed();
         for &peer in &neighbors {
             // On a given tree, a neighbor may be another program. Only gossip rounds compare with it.
-            let may_compare = !is_flood && (is_computed || self.peers.speaks_frames(peer));
+            let may_compare = !is_flood && (is_computed || self.speaks_frames(peer));
             let link = self.link(peer);
             // A node that speaks frames and doesn't relay leaves comparisons to this one.
             let is_leaf = is_computed && link.uplink() == Some(peer);
@@ -94,7 +91,7 @@ impl Node {
             let told = before.uplink.into_iter().chain(uplink.filter(|_| must_introduce));
             told.for_each(|peer| self.link(peer).answer_soon());
         }
-        if before.uplink.is_some_and(|peer| self.peers.speaks(peer) == Speaks::Plain) {
+        if before.uplink.is_some_and(|peer| self.speaks(peer) == Speaks::Plain) {
             self.serve_plain_neighbors(&before);
         }
         if self.overlay.has_zones() {
@@ -134,7 +131,7 @@ impl Node {
         let first = self.store.len().saturating_sub(FRAME_RUMORS_MAX);
         for peer in self.place.neighbors.clone() {
             let is_new = before.neighbors.binary_search(&peer).is_err();
-            if is_new && !self.peers.speaks_frames(peer) {
+            if is_new && !self.speaks_frames(peer) {
                 let values = self.store.values_from(first);
                 values.for_each(|value| self.link(peer).owe(value));
             }
@@ -156,7 +153,7 @@ impl Node {
     /// A peer doesn't know a message. If this node sends it frames, another program has replaced
     /// the gossiper node there.
     pub(crate) fn on_refused(&mut self, from: NodeId) {
-        if self.peers.speaks_frames(from) {
+        if self.speaks_frames(from) {
             self.peers.on_refused(from);
             self.links.get_mut(&from).into_iter().for_each(|link| link.on_refused());
             self.refresh_place();
@@ -326,7 +323,7 @@ impl Node {
     /// Handles a neighbor that hasn't acknowledged something in time.
     fn on_overdue(&mut self, peer: NodeId, around: &Surroundings) {
         let is_given = matches!(self.overlay, Overlay::Given(_));
-        let speaks = self.peers.speaks(peer);
+        let speaks = self.speaks(peer);
         let Some(link) = self.links.get_mut(&peer) else { return };
         if speaks == Speaks::Plain || is_given && speaks == Speaks::Unknown {
             // Each plain message has its own time-out, and the neighbor still gets the next values.
@@ -359,7 +356,7 @@ impl Node {
         behind.retain(|&to| self.note_holder(value, to));
         let mut direct = 0;
         for to in behind {
-            if self.peers.speaks_frames(to) {
+            if self.speaks_frames(to) {
                 self.link(to).owe(value);
                 direct += 1;
             } else {
@@ -401,7 +398,7 @@ impl Node {
 
     /// Sends a neighbor a frame with everything that this node has to say to it.
     fn speak(&mut self, peer: NodeId, due: Due, around: &Surroundings) {
-        let speaks_frames = self.peers.speaks_frames(peer);
+        let speaks_frames = self.speaks_frames(peer);
         let Self { links, store, now, .. } = self;
         let Some(link) = links.get_mut(&peer) else { return };
         let has_digest = link.takes_digest(*now, around);
@@ -440,7 +437,7 @@ impl Node {
             let now = self.now;
             self.link(peer).plain.on_sent(id, now, value);
         }
-        if asks && self.peers.speaks(peer) == Speaks::Unknown {
+        if asks && self.speaks(peer) == Speaks::Unknown {
             let announces = self.peers.announces_on_sync(peer, true);
             self.send(peer, Message::Sync { payloads: Vec::new() }, announces);
         }

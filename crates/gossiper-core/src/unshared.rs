@@ -124,7 +124,7 @@ impl Node {
     fn peer_for_repeat(&self) -> Option<NodeId> {
         // Another program expects no sync with values during the first gossip interval.
         let may_sync = self.started_at + self.config.gossip_interval <= self.now;
-        let gets_no_values = |&peer: &NodeId| match self.peers.speaks(peer) {
+        let gets_no_values = |&peer: &NodeId| match self.speaks(peer) {
             Speaks::Frames => true,
             // If no peer has answered because the network is slow, each further node with the value
             // would run into the same time-outs. So only those count that the tree has tried.
