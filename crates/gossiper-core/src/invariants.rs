@@ -43,7 +43,7 @@ impl Node {
         let unused = ValueIx(self.store.len() as u64);
         for (&peer, link) in &self.links {
             assert_ne!(peer, self.me, "the node has a link to itself");
-            link.check_invariants(peer, unused, self.frame_numbers_used());
+            link.check_invariants(peer, unused, self.frame_numbers_used);
         }
         for (&peer, transfer) in &self.transfers {
             assert!(self.members.is_peer(peer), "{peer} catches up, but isn't a peer");

@@ -48,6 +48,9 @@ pub struct Node {
     pub(crate) rng: Rng,
     pub(crate) stats: Stats,
     next_message: MessageId,
+    /// No frame on any link, past or present, has a higher number. This rises with each message, also
+    /// with one that a partition drops. The number 0 is for frames without a link.
+    pub(crate) frame_numbers_used: u64,
     blocked: BTreeSet<NodeId>,
 
     pub(crate) store: Store,
@@ -132,6 +135,7 @@ impl Node {
             rng,
             stats: Stats::default(),
             next_message: MessageId(0),
+            frame_numbers_used: 1,
             blocked: BTreeSet::new(),
             store: Store::new(hash_seed),
             digester: SetDigester::default(),
@@ -292,13 +296,8 @@ impl Node {
         self.stats.messages_sent += u64::from(to.is_some());
         let id = self.next_message;
         self.next_message.0 += 1;
+        self.frame_numbers_used += 1;
         id
-    }
-
-    /// No frame on any link, past or present, has a higher number. Each frame was either counted as a
-    /// message or dropped by a partition. The number 0 is for frames without a link.
-    pub(crate) fn frame_numbers_used(&self) -> u64 {
-        self.next_message.0 + self.stats.partition_drops + 1
     }
 
     /// Returns why the node can't keep a payload, if it can't. A broadcast of it would be dropped
@@ -319,7 +318,10 @@ impl Node {
     /// counts the message as dropped. It is for hosts that answer some messages themselves.
     pub fn admits(&mut self, from: NodeId) -> bool {
         let is_blocked = self.blocked.contains(&from);
-        self.stats.partition_drops += u64::from(is_blocked);
+        if is_blocked {
+            self.stats.partition_drops += 1;
+            self.frame_numbers_used += 1;
+        }
         !is_blocked
     }
 
@@ -434,8 +436,7 @@ impl Node {
         message: Message,
         announces: bool,
     ) -> Option<MessageId> {
-        if self.blocked.contains(&to) {
-            self.stats.partition_drops += 1;
+        if !self.admits(to) {
             return None;
         }
         let id = self.number_message((to != NodeId::GUEST).then_some(to));

@@ -445,7 +445,7 @@ impl Node {
 
     /// Returns the link to a peer, and creates it if there is none.
     pub(crate) fn link(&mut self, peer: NodeId) -> &mut Link {
-        let last = self.frame_numbers_used();
+        let last = self.frame_numbers_used;
         self.links
             .entry(peer)
             .or_insert_with(|| Box::new(Link::new(last, &Rates::of(&self.config))))
