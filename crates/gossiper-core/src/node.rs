@@ -255,7 +255,7 @@ impl Node {
         self.overlay.update(&self.members, shape, &self.zones);
         if (before, self.overlay.attachment()) == (Attachment::ByParent, Attachment::ByChild) {
             // From now on, a child counts only once its answer confirms that it is one.
-            self.links.values_mut().for_each(|link| link.doubt());
+            self.links.values_mut().for_each(|link| link.schedule_digest());
         }
         self.refresh_place();
         self.links_due = Some(self.now);
@@ -478,7 +478,7 @@ impl Node {
             self.schedule.on_tree_failure(self.now);
             self.refresh_overlay();
             if self.overlay.attachment() == Attachment::ByChild {
-                self.link(peer).doubt();
+                self.link(peer).schedule_digest();
             }
         } else if let Some(link) = self.links.get_mut(&peer) {
             link.probe(self.now);

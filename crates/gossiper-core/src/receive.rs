@@ -169,7 +169,7 @@ impl Node {
         if are_many || is_history && !new.is_empty() {
             for peer in self.place.targets().filter(|&peer| peer != from) {
                 if let Some(link) = self.links.get_mut(&peer) {
-                    link.doubt();
+                    link.schedule_digest();
                 }
             }
         } else {

@@ -246,7 +246,7 @@ impl Node {
             self.catching_up = (from, self.now + self.config.ack_timeout);
             self.send_digest(from, asks);
         } else if let Some(link) = self.links.get_mut(&from) {
-            link.doubt();
+            link.schedule_digest();
         }
     }
 

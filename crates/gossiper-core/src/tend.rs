@@ -87,7 +87,7 @@ impl Node {
         let must_introduce = self.overlay.attachment() == Attachment::ByChild;
         if before.uplink != uplink && (!before.neighbors.is_empty() || must_introduce) {
             // The old uplink may have acknowledged values without passing them on.
-            uplink.iter().for_each(|&peer| self.link(peer).doubt());
+            uplink.iter().for_each(|&peer| self.link(peer).schedule_digest());
             let told = before.uplink.into_iter().chain(uplink.filter(|_| must_introduce));
             told.for_each(|peer| self.link(peer).answer_soon());
         }
@@ -104,10 +104,10 @@ impl Node {
         let (now, known) = (self.place.crossings.clone(), &before.crossings);
         // The digest finds what the last route has lost, and its answer measures the long round trip.
         for &entry in now.entries.iter().filter(|entry| !known.entries.contains(entry)) {
-            self.link(entry).doubt();
+            self.link(entry).schedule_digest();
         }
         for detour in now.detours.iter().filter(|detour| !known.detours.contains(detour)) {
-            self.link(detour.entry).doubt();
+            self.link(detour.entry).schedule_digest();
             self.schedule.on_tree_failure(self.now);
         }
         if let Some(partner) = now.partner() {

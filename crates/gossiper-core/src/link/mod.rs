@@ -260,7 +260,7 @@ impl Link {
     }
 
     /// The two ends may hold different values, so the neighbor must get a digest.
-    pub(crate) fn doubt(&mut self) {
+    pub(crate) fn schedule_digest(&mut self) {
         self.sync.owes_digest = true;
     }
 
