@@ -273,6 +273,12 @@ impl<P: Player> World<P> {
         self.at(node, |mut moment| moment.act(act));
     }
 
+    /// Sends a message that the owner has held back, as [`Turn::send_queued`] does. It takes no bandwidth, and its
+    /// sender may have died since.
+    pub fn send_from(&mut self, from: usize, to: usize, wait: Duration, message: P::Message) {
+        self.at(from, |mut moment| _ = moment.turn().1.send_queued(to, 0, wait, message));
+    }
+
     /// A player, unless it is dead.
     pub fn player(&self, node: usize) -> Option<&P> {
         self.places[node].player.as_ref()

@@ -308,12 +308,18 @@ impl<P: Player> Moment<'_, P> {
 
     /// Lets the player do something, unless it is dead.
     pub(super) fn act(&mut self, act: impl FnOnce(&mut P, &mut Turn<'_, P>)) {
-        let Self { now, node, around, .. } = *self;
-        let Place { player: Some(player), sent, uploaded, .. } = &mut *self.place else { return };
-        let Hand { chances, shared, effects, drops, .. } = &mut *self.hand;
-        let mut turn = Turn { now, node, shared, around, sent, uploaded, chances, drops, effects };
+        let (Some(player), mut turn) = self.turn() else { return };
         act(player, &mut turn);
         self.plan_wakeup();
+    }
+
+    /// The player, unless it is dead, and its means to affect others.
+    pub(super) fn turn(&mut self) -> (Option<&mut P>, Turn<'_, P>) {
+        let Self { now, node, around, .. } = *self;
+        let Place { player, sent, uploaded, .. } = &mut *self.place;
+        let Hand { chances, shared, effects, drops, .. } = &mut *self.hand;
+        let turn = Turn { now, node, shared, around, sent, uploaded, chances, drops, effects };
+        (player.as_mut(), turn)
     }
 
     /// Plans the next wake-up, unless an earlier one is planned. That one plans the next.
