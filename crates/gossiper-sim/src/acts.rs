@@ -140,7 +140,15 @@ impl Does {
         }
     }
 
-    /// How many bytes those have at most, in a cluster that has had this many publishers.
+    /// How many bytes of their payloads every node needs for certain.
+    pub(crate) fn payload_bytes(self) -> u64 {
+        match self {
+            Self::Fill(count, bytes) => count as u64 * bytes as u64,
+            _ => 0,
+        }
+    }
+
+    /// How many bytes its messages have at most, in a cluster that has had this many publishers.
     pub(crate) fn bytes(self, publishers: u64) -> u64 {
         let payload = match self {
             Self::Fill(_, bytes) | Self::Orders(_, bytes) => bytes as u64,

@@ -58,6 +58,15 @@ impl Scenario {
             || self.machines.iter().any(|kind| kind.limit() != self.machines[0].limit())
     }
 
+    /// Whether nothing in it excuses a delay: it has no incident, no node leaves, and no node lacks space.
+    pub(crate) fn is_uneventful(&self) -> bool {
+        self.incidents.is_empty()
+            && !self.has_act(|does| does == Does::HandOver)
+            && self.machines.iter().all(|kind| kind.is_roomy())
+            && !self.limits_memory()
+            && self.reorder_limit.is_none()
+    }
+
     /// Whether nothing in it allows a node to drop a message. This depends on the scenario alone, never on the run.
     pub(crate) fn is_lossless(&self) -> bool {
         let skips = self.has_incident(|what| matches!(what, What::Skip(_)));

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use serde_json::Value;
 
 use super::acts::{Does, KEYS, topic_of};
-use super::scenario::{DAY_MS, Scenario, What};
+use super::scenario::{DAY_MS, SMALL_WRITE_MAX, Scenario, What};
 use gossiper_world::text::counted;
 
 const CENTURY_MS: u64 = 36_500 * DAY_MS;
@@ -48,11 +48,21 @@ impl Scenario {
         if let Some(kbit) = self.bandwidth_kbit {
             within("`bandwidth_kbit`", kbit, 250..=100_000_000)?;
         }
+        let are_complete = self.links.len() == self.machines.len() && self.bandwidth_kbit.is_none();
+        if !self.links.is_empty() && !are_complete {
+            return Err("`links` needs a link for each machine, and no `bandwidth_kbit`".into());
+        }
+        for link in &self.links {
+            within("`up_kbit`", link.up_kbit, 250..=100_000_000)?;
+            within("`down_kbit`", link.down_kbit, 250..=100_000_000)?;
+            within("`delay_ms`", link.delay_ms, 0..=500)?;
+        }
         for &ppm in &self.clock_ppm {
             within("`clock_ppm`", ppm, -10_000..=10_000)?;
         }
         let machine = |machine| within("a machine's number", machine, 0..=self.machines.len() - 1);
         let time = |at_ms| within("`at_ms`", at_ms, 0..=self.calm_at_ms);
+        self.bounds.among.iter().try_for_each(|&it| machine(it))?;
         let (mut bytes, mut skipped, mut jumped) = (0, 0u64, 0u64);
         for publish in &self.publishes {
             machine(publish.machine)?;
@@ -87,8 +97,9 @@ impl Scenario {
                 within("the number of writes in an act", count, 1..=100_000)?;
             }
             match act.does {
-                Does::Fill(_, bytes) | Does::Orders(_, bytes) => {
-                    within("the size of a write", bytes, 16..=8_000)?;
+                Does::Fill(_, bytes) => within("the size of a write", bytes, 16..=1 << 20)?,
+                Does::Orders(_, bytes) => {
+                    within("the size of a write", bytes, 16..=SMALL_WRITE_MAX)?;
                 }
                 Does::Sessions(_, ms) => within("a lifetime", ms, 0..=60_000)?,
                 _ => {}
@@ -108,7 +119,7 @@ impl Scenario {
                 _ => {}
             }
         }
-        within("`value_bytes`", self.value_bytes, 0..=8_000)?;
+        within("`value_bytes`", self.value_bytes, 0..=SMALL_WRITE_MAX)?;
         within("the number of sequels", self.sequels.len(), 0..=100)?;
         for sequel in &self.sequels {
             machine(sequel.machine)?;

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::bounds::Figure;
 use crate::effect::Effect;
 
 /// A promise. Most are sentences of `docs/daemon/guarantees.md`.
@@ -121,6 +122,10 @@ pub enum Guarantee {
     Released,
     /// Every write that a node with a disk has acknowledged is at every remaining node in the end.
     Lossless,
+    /// Without incidents, a write reaches each node nearly as soon as the network allows.
+    Timely,
+    /// Without incidents, a link carries little more than each message once.
+    Lean,
 }
 
 /// A broken promise.
@@ -169,6 +174,8 @@ pub struct Outcome {
     pub suspended: BTreeSet<Guarantee>,
     /// The percentage of each budget that was used.
     pub budgets: Counts,
+    /// Of each kind of delay and traffic, the figure that has come closest to its limit.
+    pub figures: BTreeMap<&'static str, Figure>,
     /// How long it took after the calm until all nodes had everything, in ms.
     pub reunited_ms: u64,
 }

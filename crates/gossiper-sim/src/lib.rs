@@ -12,6 +12,7 @@
 //! | `scenario.rs`, `draw/`, `file.rs` | what happens in a run, how a seed draws it, and its file |
 //! | `about.rs` | what a saved scenario guards |
 //! | `acts.rs` | what clients do with keys, requests, and bookmarks |
+//! | `paths.rs`, `bounds.rs` | what its network allows, and how close a run must come to that |
 //! | `host/` | a machine: its node, disk, connections, and snapshots |
 //! | `run/` | lets everything happen |
 //! | `guarantee.rs`, `judge/` | the guarantees, and their exceptions |
@@ -21,6 +22,7 @@
 
 mod about;
 mod acts;
+mod bounds;
 mod draw;
 mod effect;
 mod faults;
@@ -29,6 +31,7 @@ mod guarantee;
 mod host;
 mod hunt;
 mod judge;
+mod paths;
 mod run;
 mod scenario;
 mod shrink;
@@ -39,12 +42,13 @@ mod trace;
 
 pub use self::about::{About, Finding};
 pub use self::acts::{Act, Does};
+pub use self::bounds::{Bound, Bounds, Figure};
 pub use self::effect::Effect;
 pub use self::faults::Faults;
 pub use self::guarantee::{Breach, Counts, Guarantee, Outcome};
 pub use self::hunt::{Hunt, OnDone, Tally, hunt, hunt_with};
 pub use self::run::{play, play_traced};
-pub use self::scenario::{Incident, Keep, Kind, Publish, Scenario, Sequel, What};
+pub use self::scenario::{Incident, Keep, Kind, Link, Publish, Scenario, Sequel, What};
 pub use self::shrink::shrink;
 pub use self::size::{Figures, ZoneFigures, measure, measure_in};
 pub use self::trace::Trace;

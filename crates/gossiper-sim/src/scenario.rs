@@ -5,8 +5,11 @@ use serde::{Deserialize, Serialize};
 
 use super::about::About;
 use super::acts::{Act, Does};
+use super::bounds::Bounds;
 
 pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+/// The store's files always have room for a payload of this size.
+pub(crate) const SMALL_WRITE_MAX: usize = 8_000;
 
 /// A cluster, and what it goes through. Its times don't include [skipped](What::Skip) hours.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -41,8 +44,11 @@ pub struct Scenario {
     pub value_bytes: usize,
     /// The longest latency between two machines in ms. The shortest is a third of it.
     pub latency_ms: u32,
-    /// How many kbit/s each machine can send.
+    /// How many kbit/s each machine can send. All its connections wait in one queue, and it receives at any rate.
     pub bandwidth_kbit: Option<u64>,
+    /// The link of each machine, instead of `bandwidth_kbit`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<Link>,
     /// How long a write to a disk takes.
     pub disk_ms: u64,
     /// By how many parts per million the clock of each machine runs fast. That only adds up in
@@ -74,6 +80,22 @@ pub struct Scenario {
     /// The steps that follow when the cluster has healed, in this order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sequels: Vec<Sequel>,
+    /// How close delays and traffic must come to the physical minimum.
+    #[serde(default, skip_serializing_if = "Bounds::is_empty")]
+    pub bounds: Bounds,
+}
+
+/// The link between a machine and the network. The machine's connections share its rates fairly.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Link {
+    /// How many kbit/s the machine can send.
+    pub up_kbit: u64,
+    /// How many kbit/s it can receive.
+    pub down_kbit: u64,
+    /// How many ms the link adds to the latency in each direction. Two machines with 20 ms have a round trip of 80 ms.
+    #[serde(default)]
+    pub delay_ms: u32,
 }
 
 /// An event in the healed cluster, with nothing else going on.
@@ -103,6 +125,11 @@ pub enum Kind {
     ShortRetention(u64),
     /// Its node keeps at most this many bytes in all topics together.
     Total(u64),
+}
+
+impl Kind {
+    /// How long a write takes on a [slow disk](Self::SlowDisk).
+    pub(crate) const SLOW_DISK_MS: u64 = 500;
 }
 
 /// The retention of a topic.
@@ -344,9 +371,13 @@ impl Scenario {
         })
     }
 
-    /// The size of the largest payload.
+    /// The size of the largest payload, apart from the small ones of acts.
     pub(crate) fn largest(&self) -> usize {
-        self.publishes.iter().map(|publish| publish.bytes).max().unwrap_or(0)
+        let large_values = self.acts.iter().filter_map(|act| match act.does {
+            Does::Fill(_, bytes) if bytes > SMALL_WRITE_MAX => Some(bytes),
+            _ => None,
+        });
+        self.publishes.iter().map(|publish| publish.bytes).chain(large_values).max().unwrap_or(0)
     }
 
     /// The size of the store's files. Small ones are full sooner.
@@ -367,6 +398,7 @@ impl Scenario {
     pub(crate) fn features(&self) -> impl Iterator<Item = &'static str> {
         let has = |is_it: fn(&Kind) -> bool| self.machines.iter().any(is_it);
         let is_odd = |(zones, &site): (&Vec<Option<u8>>, &u8)| *zones != [Some(site)];
+        let largest = self.largest() as u64;
         let features = [
             ("exotic faults", self.is_exotic()),
             ("several leaves", self.acts.iter().filter(|it| it.does == Does::HandOver).count() > 1),
@@ -384,7 +416,10 @@ impl Scenario {
             ("small reorder buffer", self.reorder_limit.is_some()),
             ("shared topic", self.shares_topic),
             ("drifting clocks", self.clock_ppm.iter().any(|&ppm| ppm != 0)),
-            ("narrow bandwidth", self.bandwidth_kbit.is_some()),
+            ("narrow bandwidth", self.limits_rates()),
+            ("unequal links", self.links.iter().any(|link| *link != self.links[0])),
+            ("large values on slow links", self.worst_path().transfer_ms(largest) >= 300),
+            ("no incidents", self.is_uneventful()),
             ("large messages", self.largest() > 10_000),
             ("many topics", self.topics.len() >= 100),
             ("large cluster", self.machines.len() > 8),

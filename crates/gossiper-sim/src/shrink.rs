@@ -6,7 +6,7 @@ use super::run::play;
 use super::scenario::{Keep, Kind, Scenario, Sequel, What};
 
 /// Each function makes a scenario simpler, and returns whether it changed anything.
-const SIMPLER: [fn(&mut Scenario) -> bool; 15] = [
+const SIMPLER: [fn(&mut Scenario) -> bool; 16] = [
     |it| replace(&mut it.zones, Vec::new()),
     |it| replace(&mut it.clock_ppm, Vec::new()),
     |it| replace(&mut it.memory, Vec::new()),
@@ -19,6 +19,7 @@ const SIMPLER: [fn(&mut Scenario) -> bool; 15] = [
     |it| keep_topics(it, it.topics.len() / 2),
     |it| it.topics.pop().is_some(),
     |it| replace(&mut it.bandwidth_kbit, None),
+    |it| replace(&mut it.links, Vec::new()),
     |it| replace(&mut it.latency_ms, 1),
     |it| replace(&mut it.disk_ms, 0),
     |it| {
@@ -193,6 +194,10 @@ fn remove_machine(it: &mut Scenario, gone: usize) -> bool {
     if gone < it.zones.len() {
         it.zones.remove(gone);
     }
+    if gone < it.links.len() {
+        it.links.remove(gone);
+    }
+    it.bounds.among.retain_mut(renumber);
     it.publishes.retain_mut(|publish| renumber(&mut publish.machine));
     it.sequels.retain_mut(|sequel| renumber(&mut sequel.machine));
     it.acts.retain_mut(|act| renumber(&mut act.machine));

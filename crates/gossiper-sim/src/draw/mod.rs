@@ -2,6 +2,7 @@
 //! hardly ever produce, such as a long history and then a new member.
 
 mod empty;
+mod links;
 mod ordinary;
 mod shared;
 mod workloads;
@@ -63,10 +64,11 @@ impl Scenario {
         let is_mix = plot > 22 || draw.scenario.machines.len() > 8 && !is_workload;
         let scenario = if is_plain_mix { draw.scenario.with_empty_nodes() } else { draw.scenario };
         let scenario = scenario.with_zones(is_mix).with_sequels();
-        match faults {
+        let scenario = match faults {
             Faults::Ordinary => scenario.made_ordinary(is_plain_mix),
             Faults::Exotic => scenario,
-        }
+        };
+        if is_plain_mix { scenario.with_links() } else { scenario }
     }
 
     /// Lets the clocks drift in most scenarios that last for days. NTP slews by up to 500 ppm.

@@ -53,6 +53,12 @@ impl Process {
         call
     }
 
+    /// Whether the node shows this key of a fill.
+    pub(crate) fn shows_filled(&self, number: usize, index: usize) -> bool {
+        let topic = self.setup.topic(FILL_TOPIC);
+        self.storage.log.value(topic, &name(number, index), self.now.at).is_some()
+    }
+
     /// Gets all keys of a fill, and returns the worst answer.
     pub(crate) fn filled(&self, number: usize, count: usize) -> Filled {
         let log = &self.storage.log;

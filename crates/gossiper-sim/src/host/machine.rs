@@ -11,7 +11,7 @@ use gossiper_core::Instant;
 use super::process::Process;
 use super::sockets::Datagram;
 use super::zones::Backbone;
-use super::{Faulty, Input, Report, Setup, Traffic};
+use super::{Access, Faulty, Input, Report, Setup, Traffic};
 use crate::scenario::{Incident, What};
 use gossiper_world::fault::FaultPlan;
 use gossiper_world::network::{Latency, Sites};
@@ -25,6 +25,10 @@ pub(crate) struct Network {
     pub(crate) random: Stream,
     pub(crate) traffic: Traffic,
     pub(crate) backbone: Backbone,
+    /// Each datagram waits there with the time that it needs afterwards, besides the world's latency.
+    pub(crate) access: Access<(Duration, Datagram)>,
+    /// The size of all datagrams to each machine.
+    pub(crate) received_bytes: Vec<u64>,
 }
 
 impl Network {
@@ -47,7 +51,17 @@ impl Network {
         };
         let random = Stream::new(seed, "losses");
         let (traffic, backbone) = Default::default();
-        World::new(course, vec![Self { incidents: Vec::new(), random, traffic, backbone }])
+        let (incidents, access, received_bytes) = (vec![], Access::new(vec![]), vec![0; nodes]);
+        let network = Self { incidents, random, traffic, backbone, access, received_bytes };
+        World::new(course, vec![network])
+    }
+
+    /// Sends on the datagrams that have passed the machines' links.
+    pub(crate) fn release(world: &mut World<Machine>) {
+        let now = world.now();
+        while let Some(((from, to), (wait, datagram))) = world.shared_mut().access.pop(now) {
+            world.send_from(from, to, wait, datagram);
+        }
     }
 
     fn loses(&mut self, from: usize, to: usize) -> bool {
@@ -131,10 +145,15 @@ impl Machine {
             if turn.shared.loses(turn.node, to) {
                 continue;
             }
-            let Network { backbone, incidents, .. } = &mut *turn.shared;
-            if let Some(wait) = backbone.pass((turn.node, to), datagram.size(), incidents, turn.now)
-            {
-                turn.send_queued(to, datagram.size(), wait, datagram);
+            let Network { backbone, incidents, access, received_bytes, .. } = &mut *turn.shared;
+            let (pair, bytes) = ((turn.node, to), datagram.size());
+            let Some(wait) = backbone.pass(pair, bytes, incidents, turn.now) else { continue };
+            let wait = wait + access.delay(pair);
+            received_bytes[to] += bytes;
+            if access.has_links() && !datagram.skips_queue() {
+                access.push(pair, bytes, (wait, datagram), turn.now);
+            } else {
+                turn.send_queued(to, bytes, wait, datagram);
             }
         }
         self.process.reports.drain(..).for_each(|report| turn.report(report));

@@ -1,7 +1,8 @@
 //! The work that `gossiper-net` and the operating system do for a node, in virtual time.
 //!
-//! `machine.rs`, `sockets.rs`, and `wire.rs` carry packets. The other files drive [`gossiper_member`].
+//! `access.rs`, `machine.rs`, `sockets.rs`, and `wire.rs` carry packets. The other files drive [`gossiper_member`].
 
+mod access;
 mod acts;
 mod answers;
 mod bulk;
@@ -24,6 +25,7 @@ use gossiper_core::RumorId;
 use gossiper_member::node::Status;
 pub(crate) use gossiper_member::store::faulty::Faulty;
 
+pub(crate) use self::access::Access;
 pub(crate) use self::acts::{Page, Shown};
 pub(crate) use self::answers::{Answers, History, TopicAnswers};
 pub(crate) use self::bulk::{Filled, flip_a_bit};
@@ -33,7 +35,6 @@ pub(crate) use self::reads::Write;
 use self::sockets::Datagram;
 pub(crate) use self::storage::{Item, Message, Position, has_synced, note_bytes};
 pub(crate) use self::watch::{Update, Visit, Watcher};
-pub(crate) use self::wire::window;
 use super::acts::Does;
 use super::guarantee::Guarantee;
 use super::scenario::{Kind, Scenario};

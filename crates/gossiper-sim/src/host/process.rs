@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::{self, Duration, UNIX_EPOCH};
-use std::{io, mem};
+use std::{io, iter, mem};
 
 use gossiper_core::{Instant, NodeId, RumorId};
 use gossiper_member::cluster::links::{self, Failure, Links, Reason};
@@ -23,7 +23,7 @@ use super::chat::TAIL_AGE;
 use super::hand_over::Leaving;
 use super::sockets::{Change, Datagram, Sockets};
 use super::storage::{Done, Storage, record};
-use super::wire::{Wire, window};
+use super::wire::{Pace, Wire};
 use super::{Faulty, Input, Report, Setup, Traffic};
 use crate::guarantee::Guarantee;
 use gossiper_world::seed::Stream;
@@ -453,7 +453,7 @@ impl Process {
                     from,
                     life,
                     greeting.member.number,
-                    window(&self.setup.scenario),
+                    Pace::of(&self.setup.scenario, self.setup.place, from),
                     self.uptime,
                 );
                 let early = dial.iter_mut().flat_map(|dial| dial.early.drain(..));
@@ -551,6 +551,7 @@ impl Process {
 
     fn flush(&mut self, traffic: &mut Traffic) {
         let mut unreadable = Vec::new();
+        let copies = if self.setup.breaks(Guarantee::Lean) { 20 } else { 1 };
         for (&id, wire) in &mut self.sockets.wires {
             let complete = |packet: &mut Packet, encoder: &mut Encoder, out: &mut Vec<u8>| {
                 unreadable.extend(self.storage.complete(packet));
@@ -558,9 +559,8 @@ impl Process {
                 encoder.introduce(packet, |it| log.sources().tell(it, now), now, out);
             };
             for segment in wire.flush(self.uptime, traffic, complete) {
-                self.sockets
-                    .outbox
-                    .push((wire.to, Datagram::Segment { id, life: wire.life, segment }));
+                let datagram = Datagram::Segment { id, life: wire.life, segment };
+                self.sockets.outbox.extend(iter::repeat_n((wire.to, datagram), copies));
             }
         }
         unreadable.into_iter().for_each(|place| self.pass(node::Input::Unreadable(place)));

@@ -24,6 +24,11 @@ pub(crate) enum Datagram {
 }
 
 impl Datagram {
+    /// QUIC puts an acknowledgement into its next datagram, so it doesn't wait behind the stream.
+    pub(super) fn skips_queue(&self) -> bool {
+        matches!(self, Self::Segment { segment, .. } if segment.only_acknowledges())
+    }
+
     pub(super) fn size(&self) -> u64 {
         match self {
             Self::Dial { .. } | Self::Welcome { .. } => 1_200,

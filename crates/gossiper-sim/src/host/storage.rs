@@ -117,8 +117,9 @@ impl Storage {
             _ if setup.breaks(Guarantee::CatchesUp) => 8_000,
             _ if setup.breaks(Guarantee::Prompt) && setup.place == 2 => 3_000,
             _ if setup.breaks(Guarantee::Answers) => 20_000,
+            _ if setup.breaks(Guarantee::Timely) && setup.place == 2 => 5_000,
             Kind::InMemory => 0,
-            Kind::SlowDisk => 500,
+            Kind::SlowDisk => Kind::SLOW_DISK_MS,
             _ => setup.scenario.disk_ms,
         });
         let batches = VecDeque::new();

@@ -9,23 +9,39 @@ use gossiper_core::{Instant, NodeId};
 use gossiper_member::cluster::links::{IDLE_TIMEOUT, KEEP_ALIVE, QUEUE_BYTES_MAX, QUEUE_MAX};
 use gossiper_member::format::codec::{Decoder, Encoder};
 use gossiper_member::format::packet::Packet;
+use gossiper_member::format::values::{Body, Exchange};
 
 use super::Traffic;
-use crate::scenario::Scenario;
+use crate::paths::WINDOW_MIN;
+use crate::scenario::{SMALL_WRITE_MAX, Scenario};
 
 /// The shortest and the longest time until something is sent again.
 const RESEND: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
-/// How many bytes may be under way: at the start, at least, and at most.
-const WINDOW: (usize, usize, usize) = (64 << 10, 16 << 10, 2 << 20);
+/// How many bytes may be under way at the start. No segment is larger.
+const WINDOW_FIRST: usize = 64 << 10;
+/// Between machines with links of their own, a segment takes at most this long, so that the bytes of a long packet arrive
+/// steadily, as they do in real datagrams.
+const SEGMENT_MS: u64 = 20;
+/// The size of a real datagram.
+const DATAGRAM_BYTES: usize = 1_200;
 
-/// How many bytes may be under way on a connection. Like congestion control, this keeps the queue
-/// of a narrow link short.
-pub(crate) fn window(scenario: &Scenario) -> usize {
-    let ms = 2 * u64::from(scenario.latency_ms) + 50;
-    scenario
-        .bandwidth_kbit
-        .map_or(WINDOW.2, |kbit| (kbit * ms / 8) as usize)
-        .clamp(WINDOW.1, WINDOW.2)
+/// How many bytes a connection sends at once.
+#[derive(Clone, Copy)]
+pub(super) struct Pace {
+    window_max: usize,
+    segment_max: usize,
+}
+
+impl Pace {
+    pub(super) fn of(scenario: &Scenario, from: usize, to: usize) -> Self {
+        let path = scenario.path(from, to);
+        let steady = match path.kbit.filter(|_| !scenario.links.is_empty()) {
+            Some(kbit) => DATAGRAM_BYTES.max((kbit * SEGMENT_MS / 8) as usize),
+            None => usize::MAX,
+        };
+        let window_max = path.window();
+        Self { window_max, segment_max: (window_max / 8).min(WINDOW_FIRST).min(steady) }
+    }
 }
 
 /// A part of the stream. An empty one only acknowledges.
@@ -41,6 +57,10 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
+    pub(super) fn only_acknowledges(&self) -> bool {
+        self.number == 0
+    }
+
     pub(super) fn len(&self) -> u64 {
         // The headers of UDP and QUIC.
         self.size as u64 + 60
@@ -68,7 +88,7 @@ pub(super) struct Wire {
     /// The segments from this one on have no reading of a publisher's clock.
     readings_end: u64,
     window: usize,
-    window_max: usize,
+    pace: Pace,
     expected: u64,
     early: BTreeMap<u64, Bytes>,
     arrived: VecDeque<Bytes>,
@@ -80,7 +100,7 @@ pub(super) struct Wire {
 }
 
 impl Wire {
-    pub(super) fn new(to: usize, life: u64, peer: NodeId, window_max: usize, now: Instant) -> Self {
+    pub(super) fn new(to: usize, life: u64, peer: NodeId, pace: Pace, now: Instant) -> Self {
         Self {
             to,
             peer,
@@ -95,8 +115,8 @@ impl Wire {
             unsent: VecDeque::new(),
             next: 1,
             readings_end: 0,
-            window: WINDOW.0.min(window_max),
-            window_max,
+            window: WINDOW_FIRST.min(pace.window_max),
+            pace,
             expected: 1,
             early: BTreeMap::new(),
             arrived: VecDeque::new(),
@@ -151,10 +171,10 @@ impl Wire {
             let trip = now - *since;
             self.resend_after = (trip * 3).clamp(RESEND.0, RESEND.1);
             self.resend_at = None;
-            self.window = (self.window + size).min(self.window_max);
+            self.window = (self.window + size).min(self.pace.window_max);
             self.sent.pop_front();
         }
-        if segment.number == 0 {
+        if segment.only_acknowledges() {
             return;
         }
         self.owes_answer = true;
@@ -196,11 +216,11 @@ impl Wire {
         let mut segments = Vec::new();
         if self.resend_at.is_some_and(|at| at <= now) {
             // Only the first part and small ones, as the others may have arrived.
-            self.window = (self.window / 2).max(WINDOW.1);
+            self.window = (self.window / 2).max(WINDOW_MIN);
             self.resend_after = (self.resend_after * 2).min(RESEND.1);
             self.resend_at = None;
             let parts = self.sent.iter().map(|(segment, _)| segment).take(32).enumerate();
-            let again = parts.filter(|(at, segment)| *at == 0 || segment.size < 1_200);
+            let again = parts.filter(|(at, segment)| *at == 0 || segment.size < DATAGRAM_BYTES);
             segments.extend(again.map(|(_, segment)| segment.clone()));
         }
         while !(self.queue.is_empty() && self.unsent.is_empty())
@@ -234,7 +254,7 @@ impl Wire {
         complete: &mut impl FnMut(&mut Packet, &mut Encoder, &mut Vec<u8>),
     ) {
         let (mut out, mut ends, mut has_reading) = (Vec::new(), vec![0], false);
-        while self.encoder.len(&out) < WINDOW.1
+        while self.encoder.len(&out) < WINDOW_MIN
             && let Some(mut packet) = self.queue.pop_front()
         {
             self.queue_bytes -= packet.held_bytes();
@@ -245,7 +265,7 @@ impl Wire {
             if self.encoder.encode(&packet, &mut out) {
                 // The encoder leaves out huge messages that the stream has carried before.
                 traffic.message_bytes +=
-                    packet.held_bytes().min(self.encoder.len(&out) - start) as u64;
+                    message_bytes(&packet).min(self.encoder.len(&out) - start) as u64;
                 count(&packet, traffic);
             }
             ends.extend([start, self.encoder.len(&out)]);
@@ -253,7 +273,7 @@ impl Wire {
         let all: Bytes = self.encoder.take(&mut out).concat().into();
         traffic.bytes += all.len() as u64;
         let whole = |upto| ends[ends.partition_point(|&end| end <= upto) - 1];
-        let size_max = (self.window_max / 8).min(WINDOW.0);
+        let size_max = self.pace.segment_max;
         for start in (0..all.len()).step_by(size_max) {
             let size = size_max.min(all.len() - start);
             let bytes = all.slice(whole(start)..whole(start + size));
@@ -264,6 +284,17 @@ impl Wire {
             self.readings_end = self.next;
         }
     }
+}
+
+/// The size of the messages in a packet. Among a node's values, only the large ones count, because the budget for other bytes
+/// covers the rest.
+fn message_bytes(packet: &Packet) -> usize {
+    let Packet::Values(Exchange::Part(part)) = packet else { return packet.held_bytes() };
+    let sizes = part.changes.iter().map(|change| match &change.body {
+        Body::Record(record) => record.payload().len(),
+        Body::Stored(_) | Body::Unreadable => 0,
+    });
+    sizes.filter(|&bytes| bytes > SMALL_WRITE_MAX).sum()
 }
 
 fn count(packet: &Packet, traffic: &mut Traffic) {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use gossiper_core::RumorId;
 
 use super::delivery::PATIENCE_MS;
+use super::speed::Written;
 use super::{Guarantee, Judge};
 use crate::acts::{Does, KEYS};
 use crate::host::{Ending, Shown, Write};
@@ -159,6 +160,8 @@ impl Judge<'_> {
         });
         self.nodes[by].publishes_since.get_or_insert(self.now);
         self.nodes[by].acting.insert(number);
+        let bytes = self.scenario.bytes_of(does, self.nodes.len() as u64);
+        self.on_write(Written::Act(number), by, does.payload_bytes(), bytes);
         number
     }
 
@@ -216,6 +219,7 @@ impl Judge<'_> {
         for number in shown.values.into_iter().flatten() {
             if !self.nodes[machine].folder.changes.contains_key(&number) {
                 self.check_delay(machine, number);
+                self.check_arrival(machine, Written::Act(number));
             }
         }
         let folder = &mut self.nodes[machine].folder;

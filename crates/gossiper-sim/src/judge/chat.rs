@@ -25,7 +25,7 @@ impl Judge<'_> {
         let age = self.now - at;
         // A packet that tells the publisher's clock can be held up, and a restart can lose time.
         let error = TOLERANCE_MS + self.held_up_ms(by, self.now);
-        let may_seem_younger = self.ageless_until > 0 || self.scenario.bandwidth_kbit.is_some();
+        let may_seem_younger = self.ageless_until > 0 || self.scenario.limits_rates();
         self.outcome.totals.add("live deliveries", 1);
         self.check(Guarantee::Fresh, age <= CHAT_MS + error || may_seem_younger, || {
             format!("machine {machine} delivered a message of act {act} after {age} ms")

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::{Effect, Guarantee, Judge, OVERHEAD};
-use crate::host::{Traffic, window};
+use crate::host::Traffic;
 
 /// The log marks a publisher's progress only every 256 messages, so a request may look at that many messages of each.
 const STEPS_PER_PUBLISHER: u64 = 270;
@@ -26,12 +26,24 @@ impl Judge<'_> {
         used: u64,
         budget: u64,
     ) {
+        let what = || format!("{used} {name}, but the budget is {budget}");
+        self.spend_on(guarantee, name, used, budget, what);
+    }
+
+    /// The same with a description of its own.
+    pub(super) fn spend_on(
+        &mut self,
+        guarantee: Guarantee,
+        name: &'static str,
+        used: u64,
+        budget: u64,
+        what: impl Fn() -> String,
+    ) {
         let share = self.outcome.budgets.0.entry(name).or_default();
         *share = (used * 100 / budget.max(1)).max(*share);
-        let what = || format!("{used} {name}, but the budget is {budget}");
         // Evicted messages are lost, which is more than a cost.
         let factor = if guarantee == Guarantee::Frugal { 1 } else { BUDGETS_MAX };
-        self.check(guarantee, used <= factor * budget, what);
+        self.check(guarantee, used <= factor * budget, &what);
         self.count(guarantee, Effect::OverBudget, used <= budget, what);
     }
 
@@ -144,11 +156,16 @@ impl Judge<'_> {
         let removed = &self.nodes[machine].folder.removed;
         let bytes: u64 =
             kept.keys().chain(removed.keys()).map(|&it| self.published[it].bytes + OVERHEAD).sum();
-        let trip = 2 * u64::from(self.scenario.latency_ms) + self.scenario.disk_ms;
-        let by_window = bytes * trip / window(self.scenario) as u64;
-        let by_bandwidth = self.scenario.bandwidth_kbit.map_or(0, |kbit| bytes * 8 / kbit);
+        let trip = self.scenario.worst_path().round_trip_ms() + self.scenario.disk_ms;
         // It takes some round trips to connect, and to open the window.
-        let budget = 6_000 + 12 * trip + 2 * by_window.max(by_bandwidth);
+        let budget = 6_000 + 12 * trip + 2 * self.transfer_ms(bytes);
         self.spend(Guarantee::CatchesUp, "ms to catch up", done - since, budget);
+    }
+
+    /// How long the worst connection needs for so many bytes: by its rate, or with one window per round trip and write.
+    pub(super) fn transfer_ms(&self, bytes: u64) -> u64 {
+        let path = self.scenario.worst_path();
+        let trip = path.round_trip_ms() + self.scenario.disk_ms;
+        path.transfer_ms(bytes).max(bytes * trip / path.window() as u64)
     }
 }

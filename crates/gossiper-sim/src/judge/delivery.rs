@@ -1,5 +1,6 @@
 //! Which messages a node must get, and when it may stop waiting for them.
 
+use super::speed::Written;
 use super::{Folder, Guarantee, Judge, Node, OVERHEAD};
 
 /// How long a publisher's messages wait for a missing one.
@@ -35,6 +36,7 @@ impl Judge<'_> {
         if folder.kept.contains_key(&number) {
             return;
         }
+        let is_first_sight = !folder.has_had(number);
         if self.now - message.at >= PATIENCE_MS {
             let works_since = |at: usize| self.nodes[at].stalled_until();
             let is_at_hand = |earlier| {
@@ -49,6 +51,9 @@ impl Judge<'_> {
                 earlier.filter(|&it| !folder.kept.contains_key(&it) && !is_at_hand(it)).collect();
             self.nodes[machine].folder.has_gap = true;
             self.nodes[machine].folder.overtaken.extend(overtaken);
+        }
+        if is_first_sight {
+            self.check_arrival(machine, Written::Message(number));
         }
         let node = &mut self.nodes[machine];
         node.folder.kept.insert(number, self.now);
@@ -109,7 +114,7 @@ impl Judge<'_> {
             || self.nodes.iter().any(|it| it.stalled_until() > 0 && is_recent(it.stalled_until()))
             || self.delayed_until > 0 && is_recent(self.delayed_until)
             || self.nodes[machine].disconnected_at.is_some_and(is_recent)
-            || self.scenario.bandwidth_kbit.is_some()
+            || self.scenario.limits_rates()
     }
 
     /// A node has shown, or may soon show, messages behind one that it still hopes for.

@@ -20,6 +20,7 @@ mod reads;
 mod requests;
 mod restart;
 mod retention;
+mod speed;
 mod topics;
 mod values;
 mod writes;
@@ -39,6 +40,7 @@ pub(super) use self::exotic::Exotic;
 use self::founding::Grounds;
 use self::readers::Reader;
 use self::reads::Seen;
+use self::speed::{Load, Written};
 use super::acts::KEYS;
 use super::effect::Effect;
 use super::guarantee::{Breach, Guarantee, Outcome};
@@ -257,6 +259,8 @@ pub(super) struct Judge<'a> {
     pub(super) drifts: Vec<(u64, u64)>,
     /// Until when the network may have held up packets for seconds.
     pub(super) delayed_until: u64,
+    /// Only while delays and traffic are compared with the physical minimum.
+    load: Option<Load>,
 }
 
 /// The machine of the node with this name, such as `n3` or `n3-1`.
@@ -292,6 +296,7 @@ impl<'a> Judge<'a> {
             leaps: Vec::new(),
             drifts: Vec::new(),
             delayed_until: 0,
+            load: (scenario.is_uneventful() || !scenario.bounds.is_empty()).then(Load::default),
         };
         if scenario.has_wrong_clock() {
             judge.suspend(Exotic::WrongClock);
@@ -367,6 +372,7 @@ impl<'a> Judge<'a> {
         node.publishes_since.get_or_insert(self.now);
         node.waiting.insert(number, asks);
         self.topics[topic].push(number);
+        self.on_write(Written::Message(number), by, bytes, bytes + OVERHEAD);
         self.outcome.totals.add("messages", 1);
         self.outcome.limits.add("unnoticed snapshot", may_repeat.into());
         number

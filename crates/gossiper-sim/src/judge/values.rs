@@ -6,7 +6,7 @@ use super::acts::Acted;
 use super::retention::TOLERANCE_MS;
 use super::{Guarantee, Judge, SYNC_MS};
 use crate::acts::{Does, KEYS};
-use crate::host::{Update, window};
+use crate::host::Update;
 use crate::scenario::{Kind, What};
 
 /// How long a node that joins for the first time waits for any member.
@@ -61,8 +61,14 @@ impl Judge<'_> {
                 format!("machine {machine} answers reads after {uptime} ms without any member")
             });
             if let Some(trip) = self.undisturbed(machine) {
-                self.spend(Guarantee::Prompt, "ms to get the values", uptime, VALUES_MS + 8 * trip);
+                let adds_keys = |does| {
+                    matches!(does, Does::Fill(..) | Does::Sessions(..) | Does::Heartbeats(_))
+                };
+                let transfer_ms = self.transfer_ms(self.bytes_of_acts(adds_keys));
+                let budget = VALUES_MS + 8 * trip + 2 * transfer_ms;
+                self.spend(Guarantee::Prompt, "ms to get the values", uptime, budget);
             }
+            self.check_first_values(machine, uptime);
         }
         if is_first || catches_up {
             let stale = self.stale_key(machine);
@@ -105,9 +111,8 @@ impl Judge<'_> {
         let is_own =
             |what| matches!(what, What::Join | What::DataLoss | What::Kill | What::Restart);
         let bytes: u64 = self.published.iter().map(|it| it.bytes).sum::<u64>() + self.act_bytes();
-        let busy_ms = scenario.bandwidth_kbit.map_or(0, |kbit| {
-            bytes * 8 * (self.nodes.len() as u64).saturating_sub(2).max(1) * 3 / 2 / kbit
-        });
+        let (path, relays) = (scenario.worst_path(), self.nodes.len().saturating_sub(2).max(1));
+        let busy_ms = path.transfer_ms(bytes * relays as u64 * 3 / 2);
         let is_alone = since > 5_000
             && scenario.incidents.iter().all(|it| it.machine == machine && is_own(it.what))
             && scenario.machines.iter().all(|kind| *kind == Kind::Plain)
@@ -118,9 +123,8 @@ impl Judge<'_> {
             && self.nodes.len() <= 8
             && scenario.largest() < 100_000;
         // A narrow link can have a window of history, and a few messages, in front of any answer.
-        let ahead = (window(scenario) + scenario.largest()) as u64;
-        let queue_ms = scenario.bandwidth_kbit.map_or(0, |kbit| ahead * 8 / kbit);
-        is_undisturbed.then(|| 2 * u64::from(scenario.latency_ms) + scenario.disk_ms + queue_ms)
+        let queue_ms = path.transfer_ms((path.window() + scenario.largest()) as u64);
+        is_undisturbed.then(|| path.round_trip_ms() + scenario.disk_ms + queue_ms)
     }
 
     /// Whether the members of the healed cluster have fast disks with room, and the addresses that operators know.
@@ -157,7 +161,7 @@ impl Judge<'_> {
             && node.absent.is_empty()
             && let Some(trip) = self.undisturbed(machine)
         {
-            let queue_ms = self.scenario.bandwidth_kbit.map_or(0, |kbit| QUEUED_BYTES * 8 / kbit);
+            let queue_ms = self.scenario.worst_path().transfer_ms(QUEUED_BYTES);
             let budget = VALUES_MS + 6 * trip + queue_ms;
             self.spend(Guarantee::Prompt, "ms for a change to arrive", self.now - at, budget);
         }

@@ -152,6 +152,7 @@ impl Run<'_> {
     fn audit_new(&mut self, place: usize) {
         self.audit_acts(place);
         let Some(machine) = self.world.player(place) else { return };
+        self.judge.check_fills(place, |act, index| machine.process.shows_filled(act, index));
         for (topic, reader) in self.sites[place].readers.iter_mut().enumerate() {
             for item in machine.process.read(topic, &mut reader.audited) {
                 if let Item::Message(message) = item

@@ -31,6 +31,7 @@ impl Run<'_> {
     pub(super) fn finish(&mut self) -> Option<()> {
         self.settle()?;
         self.judge.outcome.reunited_ms = self.now() - self.scenario.calm_at_ms;
+        self.judge.check_links(&self.world.shared().received_bytes);
         self.check_catch_up();
         self.expect_within(RECALL_MS, Guarantee::Remembered, Self::unknown_order)?;
         self.rehearse_leaving()?;
@@ -77,9 +78,8 @@ impl Run<'_> {
         let bytes: usize = self.scenario.publishes.iter().map(|it| it.count * it.bytes).sum();
         let batches = self.scenario.acts.iter().filter(|it| it.does.messages() > 1);
         let acts: u64 = batches.map(|it| self.scenario.bytes_of(it.does, 0)).sum();
-        let bits = 8 * (bytes as u64 + acts) * self.sites.len() as u64;
-        let deadline =
-            self.now() + REUNION_MS + self.scenario.bandwidth_kbit.map_or(0, |kbit| bits / kbit);
+        let copies = (bytes as u64 + acts) * self.sites.len() as u64;
+        let deadline = self.now() + REUNION_MS + self.scenario.worst_path().transfer_ms(copies);
         let mut split_at = self.now();
         loop {
             self.wait(LOOK_MS)?;

@@ -23,7 +23,7 @@ use self::readers::Readers;
 use self::sites::Site;
 use super::acts::Act;
 use super::guarantee::{Guarantee, Outcome};
-use super::host::{Input, Machine, Network, Report};
+use super::host::{Access, Input, Machine, Network, Report};
 use super::judge::Judge;
 use super::scenario::{Incident, Publish, Scenario, Sequel, What};
 use super::trace::{Logged, Trace};
@@ -112,6 +112,7 @@ impl<'a> Run<'a> {
             trace: None,
         };
         run.world.shared_mut().backbone.sites.clone_from(&scenario.sites);
+        run.world.shared_mut().access = Access::new(scenario.links.clone());
         for place in 0..nodes {
             let joins = |it: &Incident| {
                 it.machine == place
@@ -164,7 +165,8 @@ impl<'a> Run<'a> {
         let end = at_ms(self.now() + ms);
         loop {
             let call = self.calls.keys().next().map(|&(at, _)| at_ms(at));
-            let next = self.world.next(call, end);
+            let passed = self.world.shared().access.next_done();
+            let next = self.world.next(call.into_iter().chain(passed).min(), end);
             if next.is_none() {
                 self.world.skip_to(end);
             }
@@ -173,6 +175,9 @@ impl<'a> Run<'a> {
                 None => return Some(()),
                 Some(Next::Turn) => self.world.turn(),
                 Some(Next::Faults(_)) => {}
+                Some(Next::Call) if passed == Some(self.world.now()) => {
+                    Network::release(&mut self.world);
+                }
                 Some(Next::Call) => match self.calls.pop_first()?.1 {
                     Call::Publish(publish) => self.publish(publish),
                     Call::Act(act) => self.act(act.machine, act.does),

@@ -67,7 +67,7 @@ impl Run<'_> {
         self.judge.newcomer = Some(place);
         self.join(place);
         for _ in 0..4 {
-            self.wait(2 * u64::from(self.scenario.latency_ms) + self.scenario.disk_ms + 1)?;
+            self.wait(self.scenario.worst_path().round_trip_ms() + self.scenario.disk_ms + 1)?;
             self.visit(place);
         }
         self.settle()?;

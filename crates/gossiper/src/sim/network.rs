@@ -105,14 +105,20 @@ fn play(args: &SimArgs, scenario: &Scenario) -> Result<u8, Failure> {
     }
     drop(out);
     let (breaches, ms) = (outcome.breaches, outcome.reunited_ms);
+    let figures = String::from_iter(outcome.figures.values().map(|figure| format!("\n{figure}")));
     print(&if args.json {
-        serde_json::json!({"breaches": breaches, "reunited_ms": ms, "effects": outcome.effects})
-            .to_string()
+        serde_json::json!({
+            "breaches": breaches,
+            "reunited_ms": ms,
+            "effects": outcome.effects,
+            "figures": outcome.figures,
+        })
+        .to_string()
     } else if breaches.is_empty() {
-        format!("kept every guarantee: the cluster healed within {ms} ms\n\n{scenario}")
+        format!("kept every guarantee: the cluster healed within {ms} ms\n\n{scenario}{figures}")
     } else {
         let lines: Vec<_> = breaches.iter().map(Breach::to_string).collect();
-        format!("{}\n\n{scenario}", lines.join("\n"))
+        format!("{}\n\n{scenario}{figures}", lines.join("\n"))
     })?;
     Ok(if breaches.is_empty() { 0 } else { exit::FAILED })
 }
