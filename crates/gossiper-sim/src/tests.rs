@@ -1,3 +1,5 @@
+mod speed;
+
 use std::fs;
 
 use gossiper_member::model::bugs::Bug;
@@ -70,7 +72,9 @@ fn saved_in(folder: &str) -> impl Iterator<Item = (String, Scenario)> {
 
 #[test]
 fn each_saved_scenario_says_what_it_guards() {
-    for (folder, is_rare) in [(CASES, false), (&format!("{CASES}/rare"), true)] {
+    let (speed, rare) = (format!("{CASES}/speed"), format!("{CASES}/rare"));
+    let folders = [(CASES, false), (&speed, false), (&rare, true)];
+    for (folder, is_rare) in folders {
         for (name, scenario) in saved_in(folder) {
             let Some(about) = scenario.about else {
                 panic!("{name} lacks the field `about`; see cases/network/README.md");
