@@ -5,6 +5,7 @@
 #[macro_use]
 mod types;
 
+mod v0_11;
 mod v0_4;
 
 use std::collections::BTreeSet;
