@@ -229,6 +229,7 @@ fn an_older_release_shares_stages_with_machines_that_come_and_go() {
     share_stages("0.7.0");
     share_stages("0.8.0");
     share_stages("0.9.0");
+    share_stages("0.10.0");
 }
 
 fn share_stages(version: &str) {
