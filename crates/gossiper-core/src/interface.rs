@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::{Drain, Vec};
 use core::time::Duration;
 
-use crate::{Message, MessageId, NodeId, Payload, StreamDigest, Topology};
+use crate::{Message, MessageId, NodeId, Notice, Payload, StreamDigest, Topology};
 
 /// Everything that can happen to a node.
 #[derive(Clone, Debug)]
@@ -107,6 +107,7 @@ pub enum Output {
 #[derive(Debug, Default)]
 pub struct Outbox {
     outputs: Vec<Output>,
+    notices: Vec<(NodeId, Notice)>,
 }
 
 impl Outbox {
@@ -115,10 +116,15 @@ impl Outbox {
         self.outputs.drain(..)
     }
 
-    /// Whether there are no outputs.
+    /// Removes and returns all [notices](Notice), each with its receiver. Send them before the outputs.
+    pub fn drain_notices(&mut self) -> Drain<'_, (NodeId, Notice)> {
+        self.notices.drain(..)
+    }
+
+    /// Whether there are no outputs and no notices.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.outputs.is_empty()
+        self.outputs.is_empty() && self.notices.is_empty()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -127,5 +133,9 @@ impl Outbox {
 
     pub(crate) fn push(&mut self, output: Output) {
         self.outputs.push(output);
+    }
+
+    pub(crate) fn notify(&mut self, to: NodeId, notice: Notice) {
+        self.notices.push((to, notice));
     }
 }

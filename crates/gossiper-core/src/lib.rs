@@ -102,6 +102,13 @@
 //! 4. Call [`Node::retire`] from time to time. Otherwise, each start of each node stays in the digests.
 //! 5. If the payloads outlive a restart, store [`Node::held`] with them, and call [`Node::restore`].
 //!
+//! Two more duties are optional, and bring a host close to its network's limit:
+//!
+//! - **Slow links.** Report long packets that are still arriving to [`Node::on_arriving`], and carry the
+//!   [`Notice`]s. A large value then crosses a slow link once, and a slow member delays no other.
+//! - **Lone values.** While the load is light, send the [`Node::copy_receivers`] a copy of each broadcast. It
+//!   then takes one hop instead of two.
+//!
 //! # How a value spreads
 //!
 //! - **Eager push.** A new value goes to the node's neighbors in a tree. The host gives the tree
@@ -125,7 +132,9 @@
 
 extern crate alloc;
 
+mod bulk;
 mod config;
+mod copies;
 mod digest;
 mod id;
 mod interface;
@@ -136,10 +145,12 @@ mod list;
 mod members;
 mod message;
 mod node;
+mod notice;
 mod overlay;
 mod payload;
 mod peers;
 mod receive;
+mod relief;
 mod rng;
 mod rounds;
 mod route;
@@ -154,6 +165,7 @@ mod transfer;
 mod unshared;
 mod zones;
 
+pub use bulk::{POSTPONED_MAX, PROGRESS_INTERVAL};
 pub use config::{Config, Strategy};
 pub use digest::{SetDigest, StreamDigest, Summary};
 pub use id::{MessageId, NodeId, RumorId};
@@ -161,6 +173,7 @@ pub use interface::{Input, Outbox, Output};
 pub use members::Members;
 pub use message::{Acked, Frame, Message, Rumor};
 pub use node::Node;
+pub use notice::Notice;
 pub use overlay::{Shape, TREE_CHILDREN_MAX, Topology};
 pub use payload::{Payload, Refusal};
 pub use stats::{Awaited, Stats};

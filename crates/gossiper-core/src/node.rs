@@ -4,11 +4,13 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
+use crate::bulk::Bulk;
 use crate::digest::{SetDigest, SetDigester};
 use crate::link::{Link, Rtt};
 use crate::members::Roster;
 use crate::overlay::{Attachment, Overlay, Place};
 use crate::peers::Peers;
+use crate::relief::Relief;
 use crate::rng::Rng;
 use crate::schedule::Schedule;
 use crate::store::{Delivery, Store, ValueIx};
@@ -84,6 +86,10 @@ pub struct Node {
     /// New values that the node still has to push, and the peers that they came from.
     pub(crate) backlog: VecDeque<(ValueIx, Option<NodeId>)>,
     pub(crate) unshared: Unshared,
+    /// The values that have only arrived as [direct copies](Self::on_copy) so far.
+    pub(crate) unforwarded: BTreeSet<ValueIx>,
+    pub(crate) bulk: Bulk,
+    pub(crate) relief: Relief,
 
     /// When the next link needs attention.
     links_due: Option<Instant>,
@@ -156,6 +162,9 @@ impl Node {
             lost: BTreeSet::new(),
             backlog: VecDeque::new(),
             unshared: Unshared::default(),
+            unforwarded: BTreeSet::new(),
+            bulk: Bulk::default(),
+            relief: Relief::default(),
             links_due: None,
             schedule: Schedule::new(now),
             catching_up: (NodeId::GUEST, now),
@@ -188,9 +197,30 @@ impl Node {
         self.step(now, input, outbox, false);
     }
 
-    fn step(&mut self, now: Instant, input: Input, outbox: &mut Outbox, tends: bool) {
+    /// Handles something from a peer for which there is no [`Input`], and leaves the links to the next wake-up.
+    pub(crate) fn on_peer_input(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        outbox: &mut Outbox,
+        handle: impl FnOnce(&mut Self),
+    ) {
+        self.advance_to(now);
+        if self.members.is_peer(from) && self.admits(from) {
+            core::mem::swap(&mut self.outbox, outbox);
+            handle(self);
+            core::mem::swap(&mut self.outbox, outbox);
+            self.links_due = Some(now);
+        }
+    }
+
+    fn advance_to(&mut self, now: Instant) {
         assert!(now >= self.now, "the host's clock went back from {:?} to {now:?}", self.now);
         self.now = now;
+    }
+
+    fn step(&mut self, now: Instant, input: Input, outbox: &mut Outbox, tends: bool) {
+        self.advance_to(now);
         core::mem::swap(&mut self.outbox, outbox);
         // After a change of settings, the node sends nothing until the next input.
         let is_setting = matches!(
@@ -235,6 +265,10 @@ impl Node {
         }
         // Most wake-ups are for a round that is then skipped. They change nothing that is due.
         if !is_early || !self.outbox.is_empty() {
+            let released_until = if is_flush { Instant(u64::MAX) } else { now };
+            while let Some((value, from)) = self.relief.release(released_until) {
+                self.push_later(value, Some(from));
+            }
             while self.has_budget()
                 && let Some((value, from)) = self.backlog.pop_front()
             {
@@ -287,7 +321,9 @@ impl Node {
     /// [`Input::Wakeup`] send some of them.
     #[must_use]
     pub fn is_holding_back(&self) -> bool {
-        !self.backlog.is_empty() || self.links.values().any(|link| link.owes_values())
+        !self.backlog.is_empty()
+            || self.relief.next_release().is_some()
+            || self.links.values().any(|link| link.owes_values())
     }
 
     /// Returns the number for a message that the host itself sends to the peer `to`, or to a
@@ -340,8 +376,7 @@ impl Node {
     /// Returns the name of the rumor at this place in the order of arrival, if it has one.
     #[must_use]
     pub fn rumor_id(&self, place: usize) -> Option<RumorId> {
-        let name = self.store.name(ValueIx(place as u64))?;
-        Some(self.streams.id_of(name))
+        self.id_of(ValueIx(place as u64))
     }
 
     /// Returns all payloads from this place on, in the order of arrival.
@@ -506,6 +541,8 @@ impl Node {
             self.links.remove(&peer);
             self.transfers.remove(&peer);
             self.peers.forget(peer);
+            self.bulk.forget(peer);
+            self.relief.end_arrival(peer);
             self.refresh_overlay();
         }
     }

@@ -134,11 +134,15 @@ impl Node {
         let is_pushed = is_on_link || self.config.strategy == Strategy::Flood;
         let via = if is_pushed { Via::Tree } else { Via::Gossip };
         let is_quiet = self.is_quiet();
-        let (mut new, mut has_recalled) = (Vec::new(), false);
+        let (mut new, mut copied, mut has_recalled) = (Vec::new(), Vec::new(), false);
         for Rumor { id, hops, payload } in &frame.rumors {
             has_recalled |= id.is_some_and(|id| self.on_offered((id.origin, id.incarnation)));
             let delivery = Delivery { via, hops: hops.saturating_add(1) };
-            new.extend(self.learn(from, payload, *id, delivery).if_new());
+            match self.learn(from, payload, *id, delivery) {
+                Learned::New(value) => new.push(value),
+                Learned::Known(value) => copied.extend(self.unforwarded.take(&value)),
+                Learned::Refused => {}
+            }
             id.iter().for_each(|id| self.note_speaker(id.origin));
         }
         if !is_on_link && is_quiet && !new.is_empty() {
@@ -149,8 +153,12 @@ impl Node {
                 self.outbox.push(Output::Missed { rumors });
             }
         }
-        self.pass_on(from, &new, frame.is_history());
         let has_news = !new.is_empty() || has_recalled;
+        if self.relief.end_arrival(from) && is_on_link {
+            new.drain(..).for_each(|value| self.relief.hold(self.now, value, from));
+        }
+        new.append(&mut copied);
+        self.pass_on(from, &new, frame.is_history());
         if !self.members.is_peer(from) {
             return;
         }
@@ -186,7 +194,7 @@ impl Node {
     }
 
     /// Keeps a payload from a peer, and notes that the peer has it.
-    fn learn(
+    pub(crate) fn learn(
         &mut self,
         from: NodeId,
         payload: &Payload,

@@ -77,7 +77,10 @@ impl Node {
     /// Returns the nodes that get a value from this one. The list may include the sender.
     fn next_hops(&self, value: ValueIx, from: Option<NodeId>) -> SmallVec<[NodeId; 8]> {
         let mut hops = match self.own_tree(value) {
-            Some(tree) => self.hops_of_large(&tree, from).into(),
+            Some(tree) => {
+                let hops = self.hops_of_large(&tree, from).into_iter();
+                hops.filter(|&to| !self.is_served(value, to)).collect()
+            }
             None => SmallVec::from_slice(&self.place.neighbors),
         };
         if self.overlay.has_zones() {
@@ -110,7 +113,7 @@ impl Node {
     }
 
     /// Returns the nodes that get a value from `node` on its own tree, except this one.
-    fn hops_below(&self, tree: &OwnTree<'_>, node: NodeId) -> Vec<NodeId> {
+    pub(crate) fn hops_below(&self, tree: &OwnTree<'_>, node: NodeId) -> Vec<NodeId> {
         let mut hops = tree.next_hops(node, &self.watched());
         hops.retain(|&hop| hop != self.me);
         hops
@@ -144,9 +147,14 @@ impl Node {
         heirs
     }
 
+    /// The name of a value, if it has one.
+    pub(crate) fn id_of(&self, value: ValueIx) -> Option<RumorId> {
+        self.store.name(value).map(|name| self.streams.id_of(name))
+    }
+
     /// The node that has named a value.
     pub(crate) fn origin_of(&self, value: ValueIx) -> Option<NodeId> {
-        self.store.name(value).map(|name| self.streams.id_of(name).origin)
+        self.id_of(value).map(|id| id.origin)
     }
 
     /// The tree of a value, if it is large enough for one of its own.

@@ -186,7 +186,7 @@ impl Node {
         if let Some(round_trip) = heard.round_trip {
             self.usual_rtt = Some(Rtt::with(self.usual_rtt, round_trip));
         }
-        let is_tested = heard.round_trip.is_some() && self.place.crossings.untested.contains(&from);
+        let is_tested = heard.has_answered && self.place.crossings.untested.contains(&from);
         // If a frame outside of the link has shown the restart, a root's first frame isn't a move.
         if heard.is_back || heard.has_moved || heard.is_first || is_tested {
             self.refresh_place();
@@ -290,7 +290,7 @@ impl Node {
         }
         let around = self.surroundings();
         let links = self.links.values().filter_map(|link| link.next(&around));
-        links.map(|(at, _)| at).chain(self.next_repeat()).min()
+        links.map(|(at, _)| at).chain(self.next_repeat()).chain(self.relief.next_release()).min()
     }
 
     /// Charges the pacer for a batch of values. On average, a node may send one batch per pace.
@@ -456,7 +456,10 @@ impl Node {
         if self.store.name(value).is_none() {
             self.name_as_own(value);
         }
-        let id = self.store.name(value).map(|name| self.streams.id_of(name));
-        Rumor { id, hops: self.store.delivery(value).hops, payload: self.store.payload(value) }
+        Rumor {
+            id: self.id_of(value),
+            hops: self.store.delivery(value).hops,
+            payload: self.store.payload(value),
+        }
     }
 }

@@ -154,6 +154,8 @@ impl Node {
             let id_of = |value| self.store.name(value).map(|name| self.streams.id_of(name));
             link.on_digest(|value| id_of(value).is_some_and(has));
         }
+        let is_waiting = self.take_waiting(to) && self.next_round().is_some();
+        let large_end = is_waiting.then(|| ValueIx(self.schedule.overdue() as u64));
         let mut transfer = self.transfers.remove(&to).unwrap_or_else(Transfer::new);
         transfer.on_digest(has, self.now, self.config.ack_timeout);
         transfer.sent.insert(own, u64::MAX);
@@ -163,9 +165,13 @@ impl Node {
         // A busy link still carries older values, because the peer holds newer ones back for them.
         let busy = self.links.get(&to).filter(|link| link.is_busy());
         let end = busy.and_then(|link| link.under_way().first().copied());
+        let may_go = |value| {
+            end.is_none_or(|end| value < end)
+                && large_end.is_none_or(|end| value < end || self.store.size(value) < LARGE)
+        };
         let mut frames = Vec::new();
         while transfer.has_room()
-            && let Some(mut frame) = self.next_part(to, &mut lacking, size, end)
+            && let Some(mut frame) = self.next_part(to, &mut lacking, size, may_go)
         {
             // The answer to the last one of several frames shows whether anything was left out.
             frame.asks |= !transfer.in_flight.is_empty() && !frame.rumors.is_empty();
@@ -198,7 +204,7 @@ impl Node {
         let counts = |it: &Lacking| theirs.is_empty() || (it.id.origin, it.id.incarnation) != own;
         let mut lacking = lacking.filter(counts).peekable();
         let lacks_any = lacking.peek().is_some();
-        let frame = self.next_part(own.0, &mut lacking, FRAME_BYTES_MAX, None);
+        let frame = self.next_part(own.0, &mut lacking, FRAME_BYTES_MAX, |_| true);
         drop(lacking);
         if let Some(frame) = frame {
             self.note_trouble(&frame);
@@ -211,13 +217,13 @@ impl Node {
     }
 
     /// Fills a frame with rumors, and says which ones between them this node has forgotten. So the
-    /// receiver has no gaps there, and its next digest is short. Values from `end` on must wait.
+    /// receiver has no gaps there, and its next digest is short. Only values that `may_go` leave now.
     fn next_part(
         &self,
         to: NodeId,
         lacking: &mut Peekable<impl Iterator<Item = Lacking>>,
         bytes_max: usize,
-        end: Option<ValueIx>,
+        may_go: impl Fn(ValueIx) -> bool,
     ) -> Option<Frame> {
         lacking.peek()?;
         let under_way = self.links.get(&to).map_or(Vec::new(), |link| link.under_way());
@@ -230,9 +236,7 @@ impl Node {
                 // Only the first rumor of a stream makes the receiver wait for the stream before it.
                 None if id.sequence == 1 && postponed.contains(&id.origin) => {}
                 None => forgotten.entry(stream).or_default().push((id.sequence, last)),
-                Some(value)
-                    if end.is_none_or(|end| value < end) && self.is_due(value, to, &under_way) =>
-                {
+                Some(value) if may_go(value) && self.is_due(value, to, &under_way) => {
                     bytes += self.store.size(value);
                     frame.asks = frame.rumors.len() == FRAME_RUMORS_MAX
                         || bytes > bytes_max && !frame.rumors.is_empty();

@@ -8,6 +8,7 @@ mod due;
 mod flow;
 mod invariants;
 mod plain;
+mod progress;
 mod rtt;
 mod window;
 
@@ -18,6 +19,8 @@ use core::time::Duration;
 pub(crate) use self::due::{Due, Rates, Surroundings};
 use self::flow::Flow;
 use self::plain::Plain;
+pub(crate) use self::progress::Pace;
+use self::progress::Progress;
 pub(crate) use self::rtt::Rtt;
 use self::window::{BEYOND_MAX, Window};
 use crate::store::ValueIx;
@@ -140,6 +143,7 @@ pub(crate) struct Link {
     inbound: Inbound,
     health: Health,
     sync: Sync,
+    progress: Progress,
     pub(crate) plain: Plain,
     /// Whether this node compares what it holds with the neighbor: the neighbor is its uplink, or
     /// doesn't relay.
@@ -157,7 +161,9 @@ pub(crate) struct Heard {
     pub(crate) has_moved: bool,
     /// This is the first frame that says anything about its uplink.
     pub(crate) is_first: bool,
-    /// A new measurement of the round trip.
+    /// The neighbor has acknowledged a frame.
+    pub(crate) has_answered: bool,
+    /// A new measurement of the round trip, unless a long packet has distorted it.
     pub(crate) round_trip: Option<Duration>,
 }
 
@@ -315,15 +321,22 @@ impl Link {
             self.sync.told_in = frame.number;
             self.sync.uplink = frame.uplink;
         }
+        let (oldest, bytes_before) = (self.oldest_frame(), self.bytes_in_flight());
         if let Some(acked) = frame.acked.as_ref().filter(|acked| acked.incarnation == own)
             && let Some((newest, held)) = self.on_acked(acked, rates)
         {
             let sample = (now - newest).saturating_sub(acked.delay);
-            self.health.rtt = Some(Rtt::with(self.health.rtt, sample));
+            if let Some((since, _)) = oldest {
+                self.on_carried(now, since + acked.delay, bytes_before - self.bytes_in_flight());
+            }
+            if !self.has_advanced_since(newest) {
+                self.health.rtt = Some(Rtt::with(self.health.rtt, sample));
+                heard.round_trip = Some(sample);
+            }
             self.out.flow.on_round_trip(now, newest, sample, rates.queueing);
             self.health.answered = Some(now);
             heard.held = held;
-            heard.round_trip = Some(sample);
+            heard.has_answered = true;
             heard.is_back = self.on_answer();
         }
         debug_assert!(
@@ -395,12 +408,12 @@ impl Link {
     }
 
     /// Decides what an overdue acknowledgement means. A neighbor that has been silent since the
-    /// frame was sent is lost. If it has sent something, perhaps only the frame or the
+    /// frame was sent, or last advanced, is lost. If it has sent something, perhaps only the frame or the
     /// acknowledgement got lost. It then gets everything again, once.
     pub(crate) fn is_lost(&mut self, now: Instant) -> bool {
         let framed = self.out.in_flight.front().map(|sent| sent.at);
         let first = framed.into_iter().chain(self.plain.oldest()).min().unwrap_or(now);
-        if self.health.struck.is_some() || self.health.heard <= first {
+        if self.health.struck.is_some() || self.health.heard <= self.after_progress(first) {
             return true;
         }
         self.health.struck = Some(now);

@@ -1,0 +1,167 @@
+//! Bulk data on slow links: a value that is still on its way needs no repair.
+//!
+//! Time-outs and anti-entropy assume that a value crosses a link at once. A large value on a slow link
+//! doesn't, so the nodes tell each other of its progress:
+//!
+//! 1. The host reports each long packet that is advancing, and the node tells the sender
+//!    ([`Notice::Arriving`]). At both ends, the link's time-out counts from the last progress.
+//! 2. The sender tells the nodes behind the receiver that their value is on its way ([`Notice::Coming`]).
+//! 3. A node that awaits bulk data says so before its digests ([`Notice::Waiting`]). The answers then leave
+//!    out large values for up to [`POSTPONED_MAX`]. Small values are repaired as always.
+//!
+//! A slow relay would now hold up the nodes behind it, because no repair overtakes it. `relief.rs` prevents that.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::mem;
+use core::time::Duration;
+
+use crate::node::Node;
+use crate::store::ValueIx;
+use crate::{Instant, NodeId, Notice, Outbox};
+
+/// How often a host [reports](Node::on_arriving) a packet that is still arriving. A packet that takes less
+/// time needs no report, so fast links rarely cause any.
+pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long the progress of other packets postpones the repair of a value at most. A host that delivers
+/// each origin's values in order must wait longer than this for a missing one.
+pub const POSTPONED_MAX: Duration = Duration::from_secs(20);
+
+/// A packet of this size has a large value. A frame of small ones has 32 KiB, and their names.
+pub(crate) const BULK_BYTES: usize = 40 << 10;
+
+/// A sender tells other nodes of a link's progress at most this often.
+const RELAYED_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Bulk data counts as advancing for this long after its last progress. That spans the round trip between
+/// two values on a link.
+const ADVANCES_FOR: Duration = Duration::from_secs(1);
+
+/// After a neighbor has failed, values may be lost with it. For this long, the node asks for all that it lacks.
+const DOUBTS_FOR: Duration = Duration::from_secs(5);
+
+/// How many of a link's large values the node considers at once, the oldest first.
+const VALUES_MAX: usize = 64;
+
+/// What a node has heard of the bulk data that is on its way to it and to its peers.
+#[derive(Debug, Default)]
+pub(crate) struct Bulk {
+    /// When a packet with [`BULK_BYTES`] from each peer last advanced.
+    arriving: BTreeMap<NodeId, Instant>,
+    /// When the last [`Notice::Coming`] arrived.
+    coming: Option<Instant>,
+    /// The peers whose next digest follows a [`Notice::Waiting`].
+    waiting: BTreeSet<NodeId>,
+    /// When this node last told others of its progress toward each peer.
+    relayed: BTreeMap<NodeId, Instant>,
+}
+
+impl Bulk {
+    pub(crate) fn forget(&mut self, peer: NodeId) {
+        self.arriving.remove(&peer);
+        self.waiting.remove(&peer);
+        self.relayed.remove(&peer);
+    }
+}
+
+impl Node {
+    /// A packet of `len` bytes from a peer is still arriving, and has grown since the last call.
+    ///
+    /// A host whose links can be slow calls this every [`PROGRESS_INTERVAL`] for such a packet, and carries
+    /// the [notices](Outbox::drain_notices). Without these calls, a value that takes longer than
+    /// [`Config::ack_timeout`](crate::Config::ack_timeout) makes its receiver a suspect, and is sent again.
+    /// A wake-up is due at once.
+    ///
+    /// # Panics
+    ///
+    /// Like [`handle`](Self::handle).
+    pub fn on_arriving(&mut self, now: Instant, from: NodeId, len: usize, outbox: &mut Outbox) {
+        self.on_peer_input(now, from, outbox, |node| {
+            if let Some(link) = node.links.get_mut(&from) {
+                link.on_arriving(now);
+            }
+            if len >= BULK_BYTES {
+                node.bulk.arriving.insert(from, now);
+            }
+            node.relief.on_arriving(from);
+            node.outbox.notify(from, Notice::Arriving);
+        });
+    }
+
+    /// A notice has arrived from a peer. A wake-up is due at once.
+    ///
+    /// # Panics
+    ///
+    /// Like [`handle`](Self::handle).
+    pub fn on_notice(&mut self, now: Instant, from: NodeId, notice: Notice, outbox: &mut Outbox) {
+        self.on_peer_input(now, from, outbox, |node| match notice {
+            Notice::Arriving => node.on_leaving(from),
+            Notice::Coming => node.bulk.coming = Some(now),
+            Notice::Waiting => _ = node.bulk.waiting.insert(from),
+            Notice::Slow { to, rumors, pace } => node.on_slow(from, to, &rumors, pace),
+            Notice::Served { to, rumors } => node.on_served(to, &rumors),
+        });
+    }
+
+    /// Whether large values are on their way to this node, so that asking for them would bring a second
+    /// copy. A host then sends a [`Notice::Waiting`] before each [digest](crate::Frame::streams).
+    ///
+    /// Packets from `asked`, the digest's receiver, don't count. That peer knows what it is sending, and it may be
+    /// answering an earlier digest.
+    #[must_use]
+    pub fn awaits_bulk(&self, now: Instant, asked: Option<NodeId>) -> bool {
+        let arriving = self.bulk.arriving.iter().filter(|&(&from, _)| Some(from) != asked);
+        let mut progress = arriving.map(|(_, &at)| at).chain(self.bulk.coming);
+        let mut failures = self.links.values().filter_map(|link| link.suspect_since());
+        progress.any(|at| now - at < ADVANCES_FOR) && failures.all(|at| now - at >= DOUBTS_FOR)
+    }
+
+    /// Returns whether the peer whose digest has just arrived awaits large values.
+    pub(crate) fn take_waiting(&mut self, peer: NodeId) -> bool {
+        self.bulk.waiting.remove(&peer) || self.is_sending_slowly(peer)
+    }
+
+    /// Whether a frame with values is advancing toward a peer.
+    pub(crate) fn is_sending_slowly(&self, to: NodeId) -> bool {
+        self.links.get(&to).is_some_and(|link| link.is_advancing(self.now, ADVANCES_FOR))
+    }
+
+    /// A peer has reported the progress of a packet from this node.
+    fn on_leaving(&mut self, to: NodeId) {
+        let others = self.links.keys().filter(|&&peer| peer != to && self.is_sending_slowly(peer));
+        let (others, now) = (others.count() as u32, self.now);
+        let Some(link) = self.links.get_mut(&to) else { return };
+        link.on_leaving(now, others);
+        let mut values = link.under_way();
+        values.retain(|&value| self.own_tree(value).is_some());
+        values.truncate(VALUES_MAX);
+        self.relieve(to, &values, others == 0);
+        if self.bulk.relayed.get(&to).is_none_or(|&at| now - at >= RELAYED_INTERVAL) {
+            self.bulk.relayed.insert(to, now);
+            for peer in self.waiting_behind(to, &values) {
+                self.outbox.notify(peer, Notice::Coming);
+            }
+            self.report_slow(to, &values);
+        }
+    }
+
+    /// The nodes that get any of these values through a relay.
+    fn waiting_behind(&self, relay: NodeId, values: &[ValueIx]) -> BTreeSet<NodeId> {
+        if self.overlay.is_far(relay) {
+            let is_behind = |&peer: &NodeId| self.zones.of(peer) == self.zones.of(relay);
+            let zone = self.members.peers().filter(is_behind);
+            return zone.filter(|&peer| peer != relay && !values.is_empty()).collect();
+        }
+        let mut behind = BTreeSet::new();
+        for &value in values {
+            let mut ahead = self.left_to(relay, value);
+            while !ahead.is_empty() {
+                behind.extend(&ahead);
+                let relays: Vec<NodeId> = mem::take(&mut ahead);
+                ahead.extend(relays.into_iter().flat_map(|relay| self.left_to(relay, value)));
+            }
+        }
+        behind
+    }
+}

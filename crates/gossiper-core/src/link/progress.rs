@@ -1,0 +1,96 @@
+//! Long packets on a slow link: whether one is advancing, and how fast the link is.
+//!
+//! A megabyte takes 0.8 s at 10 Mbit/s, which is longer than the time-out of its acknowledgement. So
+//! the time-out counts from the last progress of a packet in either direction: an acknowledgement also
+//! waits behind a long packet from the neighbor.
+
+use core::time::Duration;
+
+use super::{Link, Rtt};
+use crate::Instant;
+use crate::bulk::{BULK_BYTES, POSTPONED_MAX};
+
+/// How long one copy of a megabyte takes, apart from the round trip.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Pace(pub(crate) Duration);
+
+impl Pace {
+    fn of(bytes: usize, time: Duration) -> Self {
+        Self(time.mul_f64(1e6 / bytes as f64))
+    }
+
+    pub(crate) fn time_for(self, bytes: usize) -> Duration {
+        self.0.mul_f64(bytes as f64 / 1e6)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// When a long packet last advanced, in either direction.
+    advanced: Option<Instant>,
+    /// When the neighbor last reported that a packet from this node was advancing.
+    reported: Option<Instant>,
+    /// How much of its time the oldest frame in flight has lost to the node's other links, with which it
+    /// shares the node's bandwidth.
+    yielded: Duration,
+    /// The pace of the last acknowledged frame that had [`BULK_BYTES`].
+    pace: Option<Pace>,
+}
+
+impl Link {
+    /// A long packet from the neighbor has advanced.
+    pub(crate) fn on_arriving(&mut self, now: Instant) {
+        (self.progress.advanced, self.health.heard) = (Some(now), now);
+    }
+
+    /// A long packet to the neighbor has advanced. So have packets on `others` further links of this node.
+    pub(crate) fn on_leaving(&mut self, now: Instant, others: u32) {
+        if let Some((since, _)) = self.oldest_frame() {
+            let time = now - since.max(self.progress.reported.unwrap_or(since));
+            self.progress.yielded += time / (others + 1) * others;
+        }
+        self.progress.reported = Some(now);
+        self.on_arriving(now);
+    }
+
+    /// Whether values are in flight, and the neighbor has reported their progress within this time.
+    pub(crate) fn is_advancing(&self, now: Instant, within: Duration) -> bool {
+        self.oldest_frame().is_some() && self.progress.reported.is_some_and(|at| now - at < within)
+    }
+
+    /// Whether a long packet may have held up a frame that was sent then, or its acknowledgement.
+    pub(super) fn has_advanced_since(&self, sent: Instant) -> bool {
+        self.progress.advanced > Some(sent)
+    }
+
+    /// When the time-out begins for a frame that would otherwise have waited for its answer since then.
+    /// The frame may be lost while other packets advance, so their progress counts only for a while.
+    pub(super) fn after_progress(&self, since: Instant) -> Instant {
+        self.progress.advanced.map_or(since, |at| at.clamp(since, since + POSTPONED_MAX))
+    }
+
+    /// Since when the link has carried its oldest frame with values, and the bytes of that frame.
+    pub(crate) fn oldest_frame(&self) -> Option<(Instant, usize)> {
+        let oldest = self.out.in_flight.iter().find(|sent| sent.bytes > 0)?;
+        Some((oldest.at.max(self.health.answered.unwrap_or_default()), oldest.bytes))
+    }
+
+    /// The pace at which the link has last carried bulk data.
+    pub(crate) fn last_pace(&self) -> Option<Pace> {
+        self.progress.pace
+    }
+
+    /// The pace of `bytes` that have been on their way since then, if they arrive now.
+    pub(crate) fn pace_until(&self, now: Instant, (since, bytes): (Instant, usize)) -> Pace {
+        let round_trip = self.health.rtt.map_or(Duration::ZERO, Rtt::smoothed);
+        Pace::of(bytes, (now - since).saturating_sub(self.progress.yielded + round_trip))
+    }
+
+    /// Measures the pace when the neighbor acknowledges `bytes` that have been on their way since then.
+    pub(super) fn on_carried(&mut self, now: Instant, since: Instant, bytes: usize) {
+        if bytes >= BULK_BYTES {
+            self.progress.pace = Some(self.pace_until(now, (since, bytes)));
+        }
+        self.progress.yielded = Duration::ZERO;
+    }
+}

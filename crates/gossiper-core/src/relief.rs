@@ -1,0 +1,191 @@
+//! Relieves a slow relay: a faster node delivers a large value to that relay's children.
+//!
+//! Each member relays large values in turn, so one slow member would delay all others.
+//!
+//! - If the relay *receives* slowly, its sender sees that, and serves the children. It tells the relay
+//!   ([`Notice::Served`]), so no node gets a second copy.
+//! - If the relay *sends* slowly, it tells the value's origin ([`Notice::Slow`]), which serves the waiting child.
+//!
+//! A link isn't slow in itself, but only beside a faster one. If all links have 10 Mbit/s, the tree is the
+//! quickest way. So a node steps in only if its own link to the child has been much faster.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use crate::link::{Link, Pace};
+use crate::node::Node;
+use crate::store::ValueIx;
+use crate::{Instant, NodeId, Notice, RumorId};
+
+/// A sender serves a relay's child if its own link there is this many times as fast as that to the relay.
+const FASTER_THAN_RECEIVER: u32 = 2;
+
+/// The same for an origin, beside the relay's link to the child. The relay can't take back the frame that it is
+/// sending, and up to four relays share the child's bandwidth, so this needs better evidence.
+const FASTER_THAN_SENDER: u32 = 4;
+
+/// A relay waits this long before it forwards a value that has arrived slowly. A [`Notice::Served`] travels
+/// behind that value, usually in the same datagram.
+const HELD_FOR: Duration = Duration::from_millis(10);
+
+/// How many deliveries a node remembers. A forgotten one costs a second copy.
+const SERVED_MAX: usize = 4_096;
+
+/// The deliveries that leave out a slow relay, at the node that makes them and at that relay.
+#[derive(Debug, Default)]
+pub(crate) struct Relief {
+    /// Each rumor with its receiver. `order` has the same entries, the oldest first.
+    served: BTreeSet<(RumorId, NodeId)>,
+    order: VecDeque<(RumorId, NodeId)>,
+    /// The peers whose next frame is arriving slowly.
+    slow_senders: BTreeSet<NodeId>,
+    /// The values that wait for [`HELD_FOR`]: until when, and the peers that they came from.
+    held: VecDeque<(Instant, ValueIx, NodeId)>,
+}
+
+impl Relief {
+    fn note_served(&mut self, id: RumorId, to: NodeId) {
+        if self.served.insert((id, to)) {
+            self.order.push_back((id, to));
+        }
+        if self.order.len() > SERVED_MAX {
+            self.order.pop_front().iter().for_each(|oldest| _ = self.served.remove(oldest));
+        }
+    }
+
+    pub(crate) fn on_arriving(&mut self, from: NodeId) {
+        self.slow_senders.insert(from);
+    }
+
+    /// A peer's frame is complete, or never will be. Returns whether it has been arriving slowly.
+    pub(crate) fn end_arrival(&mut self, from: NodeId) -> bool {
+        self.slow_senders.remove(&from)
+    }
+
+    pub(crate) fn hold(&mut self, now: Instant, value: ValueIx, from: NodeId) {
+        self.held.push_back((now + HELD_FOR, value, from));
+    }
+
+    pub(crate) fn next_release(&self) -> Option<Instant> {
+        self.held.front().map(|&(until, ..)| until)
+    }
+
+    /// Takes the next value that has waited long enough at this time, and the peer that it came from.
+    pub(crate) fn release(&mut self, now: Instant) -> Option<(ValueIx, NodeId)> {
+        self.next_release().filter(|&until| until <= now)?;
+        self.held.pop_front().map(|(_, value, from)| (value, from))
+    }
+}
+
+impl Node {
+    /// Whether a peer gets a value from another node than its parent in the value's tree.
+    pub(crate) fn is_served(&self, value: ValueIx, to: NodeId) -> bool {
+        self.id_of(value).is_some_and(|id| self.relief.served.contains(&(id, to)))
+    }
+
+    /// The nodes that depend on a relay for a large value.
+    pub(crate) fn left_to(&self, relay: NodeId, value: ValueIx) -> Vec<NodeId> {
+        let Some(tree) = self.own_tree(value) else { return Vec::new() };
+        let mut children = self.hops_below(&tree, relay);
+        children.retain(|&child| !self.is_served(value, child));
+        children
+    }
+
+    /// Serves the children of a relay that receives these values slowly. `is_only_slow_link` says that this
+    /// node's other links keep up.
+    pub(crate) fn relieve(&mut self, relay: NodeId, values: &[ValueIx], is_only_slow_link: bool) {
+        let Some(link) = self.links.get(&relay) else { return };
+        let Some(pace) = self.present_pace(link).max(self.expected_pace(link)) else { return };
+        let mut by_child = BTreeMap::<_, Vec<_>>::new();
+        for &value in values {
+            for child in self.left_to(relay, value) {
+                by_child.entry(child).or_default().push(value);
+            }
+        }
+        for (child, values) in by_child {
+            // Without any measurement, only a try shows whether the relay is slow, or this node.
+            let is_faster = self
+                .pace_toward(child, relay)
+                .map_or(is_only_slow_link, |own| own.0 * FASTER_THAN_RECEIVER < pace.0);
+            if is_faster {
+                self.serve(child, &values, relay);
+            }
+        }
+    }
+
+    /// Tells the origins of these values if they take long to reach a peer.
+    pub(crate) fn report_slow(&mut self, to: NodeId, values: &[ValueIx]) {
+        let Some(Pace(pace)) = self.links.get(&to).and_then(|link| self.present_pace(link)) else {
+            return;
+        };
+        let mut by_origin = BTreeMap::<_, Vec<_>>::new();
+        for id in values.iter().filter_map(|&value| self.id_of(value)) {
+            by_origin.entry(id.origin).or_default().push(id);
+        }
+        by_origin.retain(|&origin, _| self.members.is_peer(origin));
+        for (origin, rumors) in by_origin {
+            self.outbox.notify(origin, Notice::Slow { to, rumors, pace });
+        }
+    }
+
+    /// A relay sends these rumors of this node slowly.
+    pub(crate) fn on_slow(
+        &mut self,
+        relay: NodeId,
+        to: NodeId,
+        rumors: &[RumorId],
+        pace: Duration,
+    ) {
+        if self.pace_toward(to, to).is_some_and(|own| own.0 * FASTER_THAN_SENDER < pace) {
+            let values = rumors.iter().filter_map(|&id| self.streams.find(id));
+            let values = Vec::from_iter(values.filter(|&value| !self.is_served(value, to)));
+            self.serve(to, &values, relay);
+        }
+    }
+
+    /// Another node delivers these rumors to a peer in place of this one.
+    pub(crate) fn on_served(&mut self, to: NodeId, rumors: &[RumorId]) {
+        for &id in rumors {
+            self.relief.note_served(id, to);
+            if let (Some(value), Some(link)) = (self.streams.find(id), self.links.get_mut(&to)) {
+                link.on_holder(value);
+            }
+        }
+    }
+
+    /// Delivers values to a peer in place of a relay, unless the link to that peer can't take them at once.
+    fn serve(&mut self, to: NodeId, values: &[ValueIx], relay: NodeId) {
+        let is_suspect = self.links.get(&to).is_some_and(|link| link.is_suspect());
+        if values.is_empty()
+            || !self.members.is_peer(to)
+            || is_suspect
+            || self.is_sending_slowly(to)
+        {
+            return;
+        }
+        let rumors = Vec::from_iter(values.iter().filter_map(|&value| self.id_of(value)));
+        rumors.iter().for_each(|&id| self.relief.note_served(id, to));
+        values.iter().for_each(|&value| self.link(to).owe(value));
+        self.outbox.notify(relay, Notice::Served { to, rumors });
+    }
+
+    /// The best pace that a link's oldest frame can still reach, once that frame has taken a whole time-out.
+    fn present_pace(&self, link: &Link) -> Option<Pace> {
+        let frame @ (since, _) = link.oldest_frame()?;
+        (self.now - since >= self.config.ack_timeout).then(|| link.pace_until(self.now, frame))
+    }
+
+    /// A link's last pace, if its oldest frame will take a whole time-out at that pace.
+    fn expected_pace(&self, link: &Link) -> Option<Pace> {
+        let (_, bytes) = link.oldest_frame()?;
+        link.last_pace().filter(|pace| pace.time_for(bytes) >= self.config.ack_timeout)
+    }
+
+    /// The last pace of the link to a peer. A link without one counts like the fastest, apart from that to `slow`.
+    fn pace_toward(&self, to: NodeId, slow: NodeId) -> Option<Pace> {
+        let others = self.links.iter().filter(|&(&peer, _)| peer != slow);
+        let fastest = || others.filter_map(|(_, link)| link.last_pace()).min();
+        self.links.get(&to).and_then(|link| link.last_pace()).or_else(fastest)
+    }
+}
