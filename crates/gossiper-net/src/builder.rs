@@ -60,6 +60,7 @@ pub struct Builder {
     memory_budget: Option<u64>,
     memory_room: Option<u64>,
     merges_clusters: bool,
+    limits: Limits,
     pub(crate) timeouts: Timeouts,
 }
 
@@ -110,6 +111,7 @@ impl Builder {
             memory_room: None,
             retained_patterns: Vec::new(),
             merges_clusters: false,
+            limits: Limits::default(),
             timeouts: Timeouts::default(),
         }
     }
@@ -149,6 +151,14 @@ impl Builder {
     #[must_use]
     pub fn merge_clusters(mut self) -> Self {
         self.merges_clusters = true;
+        self
+    }
+
+    /// Sends no direct copies of lone messages, which would hide a broken tree from a test. This is internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_copies(mut self) -> Self {
+        self.limits.sends_copies = false;
         self
     }
 
@@ -392,7 +402,7 @@ impl Builder {
             Instant::now(),
         );
         let mut node = in_own_thread(|| {
-            Node::new(&past, log.clone(), committer, Limits::default(), Box::new(random), now())
+            Node::new(&past, log.clone(), committer, self.limits, Box::new(random), now())
         })?;
         links.with_members(|members| node.store_members(members));
         let backlog = node.backlog().clone();

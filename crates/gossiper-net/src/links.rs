@@ -11,6 +11,7 @@ mod distances;
 mod health;
 mod knock;
 pub(crate) mod outages;
+mod packets;
 mod peer;
 mod seeds;
 #[cfg(test)]

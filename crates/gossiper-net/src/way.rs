@@ -49,6 +49,8 @@ pub struct Arrival {
     pub from: String,
     /// How many hops it has traveled.
     pub hops: u32,
+    /// Whether the publisher's direct copy came first. Such a copy counts as one hop of the tree.
+    pub is_copy: bool,
     /// When it arrived, by the clock of the node that has asked.
     pub time: SystemTime,
     /// How far that may be off, because the member's answer took time.
@@ -123,7 +125,10 @@ fn arrivals<'a>(
             before.filter(|it| it.hops == 0 || it.time < time + error + it.error + DELIVERED_AGAIN);
         let time = before.map(|it| it.time).fold(time, SystemTime::max);
         let from = name_of(step.from);
-        arrivals.insert(answer.from, Arrival { via: step.via, from, hops: step.hops, time, error });
+        arrivals.insert(
+            answer.from,
+            Arrival { via: step.via, from, hops: step.hops, is_copy: step.is_copy, time, error },
+        );
     }
     arrivals
 }
@@ -143,7 +148,7 @@ mod tests {
         let asked = Now { at: Instant::now(), time: UNIX_EPOCH + Duration::from_micros(10_000) };
         let answers = Vec::from_iter((0_u32..).zip(chain).map(|(hops, &(time_us, age_us))| {
             let from = NodeId(hops.saturating_sub(1).into());
-            let step = Some(Step { via: Via::Tree, from, hops, age_us });
+            let step = Some(Step { via: Via::Tree, from, hops, age_us, is_copy: false });
             let report = Report { time_us, step, ..Report::default() };
             let received = asked.at + Duration::from_micros(400);
             Answer { from: NodeId(hops.into()), report, asked, received }

@@ -114,6 +114,8 @@ pub struct Arrival {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after_us: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub error_us: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,

@@ -105,6 +105,9 @@ async fn join(
     let (builder, log_memory) =
         budget::apply(builder, args.memory_budget, !args.no_memory_eviction, 1);
     let builder = if args.merge_clusters { builder.merge_clusters() } else { builder };
+    // Direct copies would hide a broken tree from the daemon's tests.
+    let tests_tree = std::env::var_os("GOSSIPER_TEST_WITHOUT_COPIES").is_some();
+    let builder = if tests_tree { builder.without_copies() } else { builder };
     let seeds = Vec::from_iter(args.join.iter().flat_map(|seeds| seeds.0.clone()));
     let started = start(builder, args.data.clone(), endpoint, &seeds, http).await;
     let (gossiper, router) =

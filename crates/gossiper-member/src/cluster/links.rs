@@ -59,6 +59,8 @@ struct Link {
     incarnation: u64,
     /// The newest [format](FORMAT) of messages that the peer reads.
     format: u64,
+    /// See [`Greeting::takes_shortcuts`].
+    takes_shortcuts: bool,
     /// Whether the node with the lower number has dialed.
     is_dialed_by_lower: bool,
     /// Whether this node and the peer need it, as far as they have said.
@@ -195,7 +197,17 @@ impl Links {
             (self.members.count() as u64, self.is_sparse().then(|| self.members.hash()));
         let (identity, proofs) = (self.members.identity(now), Vec::new());
         let zones = self.members.zones_hash();
-        Greeting { incarnation, member, format: FORMAT, known, sparse, zones, identity, proofs }
+        Greeting {
+            incarnation,
+            member,
+            format: FORMAT,
+            known,
+            sparse,
+            zones,
+            identity,
+            proofs,
+            takes_shortcuts: true,
+        }
     }
 
     /// Returns what the host must do now.
@@ -260,7 +272,17 @@ impl Links {
         is_dialer: bool,
         now: Instant,
     ) -> Result<NodeId, Reason> {
-        let Greeting { incarnation, member, format, known, sparse, zones, identity, .. } = greeting;
+        let Greeting {
+            incarnation,
+            member,
+            format,
+            known,
+            sparse,
+            zones,
+            identity,
+            takes_shortcuts,
+            ..
+        } = greeting;
         let (number, key, name) = (member.number, member.key, member.name.clone());
         let is_new = self.members.get(&name).is_none_or(|known| known.has_left);
         if !self.is_storing {
@@ -278,6 +300,7 @@ impl Links {
             key,
             incarnation,
             format,
+            takes_shortcuts,
             is_dialed_by_lower,
             is_needed: true,
             is_needed_there: true,

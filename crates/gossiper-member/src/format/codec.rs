@@ -30,6 +30,7 @@ use crate::format::survey::{Question, Report};
 use crate::format::values::Exchange;
 use crate::model::ranges::{StreamId, stream_of};
 
+mod notice;
 mod parts;
 mod recall;
 mod values;
@@ -97,6 +98,8 @@ const RECALL: u64 = 30;
 const RECALLED: u64 = 31;
 const CENSUS: u64 = 34;
 const TALLY: u64 = 35;
+const NOTICE: u64 = 36;
+const COPIES: u64 = 37;
 /// The kinds that can be within another packet.
 const RELAYED: &[u64] = &[ASK, HAS, SEARCH, SEARCHED, SURVEY, REPORT, CENSUS, TALLY];
 
@@ -189,9 +192,10 @@ impl Encoder {
         now: Instant,
         out: &mut Vec<u8>,
     ) {
-        let (rumors, changes) = match packet {
-            Packet::Frame { frame, .. } => (&frame.rumors[..], &[][..]),
-            Packet::Values(Exchange::Part(part)) => (&[][..], &part.changes[..]),
+        let (rumors, changes, copies) = match packet {
+            Packet::Frame { frame, .. } => (&frame.rumors[..], &[][..], &[][..]),
+            Packet::Values(Exchange::Part(part)) => (&[][..], &part.changes[..], &[][..]),
+            Packet::Copies(copies) => (&[][..], &[][..], &copies[..]),
             _ => return,
         };
         if self.huge_until.is_none_or(|until| until <= now) {
@@ -203,6 +207,7 @@ impl Encoder {
             self.introduced_until = Some(now + CLOCK_TOLD_EVERY);
         }
         let ids = rumors.iter().filter_map(|rumor| rumor.id).chain(changes.iter().map(|it| it.id));
+        let ids = ids.chain(copies.iter().map(|&(id, _)| id));
         let mut last = None;
         for stream in ids.map(stream_of).filter(|&it| last.replace(it) != Some(it)) {
             if self.introduced.insert(stream)
@@ -247,9 +252,19 @@ impl Encoder {
                     if len > PACKET_MAX {
                         break;
                     }
-                    self.put_rumor(rumor, record, out);
+                    match rumor.id {
+                        Some(id) => self.put_rumor(id, rumor.hops, record, out),
+                        None => debug_assert!(false, "a rumor without a name"),
+                    }
                 }
             }
+            Packet::Copies(copies) => {
+                put_number(out, COPIES);
+                // As in a frame, later versions can put fields before the rumors.
+                put_number(out, tag::RUMORS);
+                copies.iter().for_each(|(id, record)| self.put_rumor(*id, 0, record, out));
+            }
+            Packet::Notice(notice) => notice::put(out, notice),
             Packet::Members(members) => {
                 put_number(out, MEMBERS);
                 member::put(out, members);
@@ -398,11 +413,7 @@ impl Encoder {
     /// A rumor starts with a number. Its lowest bit says that the rumor doesn't follow the last one
     /// of its stream, the next bit that it has traveled another number of hops than that one. The
     /// rest is 0 for a new stream, or the place of a known one.
-    fn put_rumor(&mut self, rumor: &Rumor, record: &Record, out: &mut Vec<u8>) {
-        let Some(id) = rumor.id else {
-            debug_assert!(false, "a rumor without a name");
-            return;
-        };
+    fn put_rumor(&mut self, id: RumorId, hops: u32, record: &Record, out: &mut Vec<u8>) {
         let known = self.said.streams.iter().position(|stream| {
             stream.id.origin == id.origin && stream.id.incarnation == id.incarnation
         });
@@ -411,7 +422,7 @@ impl Encoder {
             None => self.said.open(id.origin, id.incarnation),
         };
         let jumps = id.sequence != last.id.sequence.wrapping_add(1);
-        let other_hops = rumor.hops != last.hops;
+        let other_hops = hops != last.hops;
         let place = known.map_or(0, |at| at as u64 + 1);
         put_number(out, place << 2 | u64::from(other_hops) << 1 | u64::from(jumps));
         if known.is_none() {
@@ -422,9 +433,9 @@ impl Encoder {
             put_number(out, id.sequence);
         }
         if other_hops {
-            put_number(out, rumor.hops.into());
+            put_number(out, hops.into());
         }
-        *last = Stream { id, hops: rumor.hops };
+        *last = Stream { id, hops };
         put_number(out, record.as_bytes().len() as u64);
         if record.as_bytes().len() >= HUGE && self.to != Some(id.origin) {
             self.huge.push_front(id);
@@ -465,6 +476,8 @@ impl Decoder {
         let mut reader = Reader(bytes);
         Ok(Some(match reader.number()? {
             FRAME => self.frame(reader)?,
+            COPIES => self.copies(reader)?,
+            NOTICE => return Ok(notice::take(reader)?.map(Packet::Notice)),
             MEMBERS => Packet::Members(member::decode(reader.0)?.0),
             ASK => {
                 let [query, origin, incarnation, sequence] = take_numbers(reader)?;
@@ -591,21 +604,43 @@ impl Decoder {
         frame.uplink = last.uplink;
 
         let mut records = Vec::new();
-        if !reader.is_empty() {
-            reader.number()?;
-        }
-        while !reader.is_empty() {
-            if records.len() == RUMORS_MAX {
-                return Err(Malformed);
-            }
-            let (rumor, record) = self.rumor(&mut reader)?;
-            frame.rumors.push(rumor);
+        self.rumors(reader, |Stream { id, hops }, record| {
+            let payload = Payload::kept(record.as_bytes().len());
+            frame.rumors.push(Rumor { id: Some(id), hops, payload });
             records.push(Some(record));
-        }
+        })?;
         Ok(Packet::Frame { frame, records })
     }
 
-    fn rumor(&mut self, reader: &mut Reader) -> Result<(Rumor, Record), Malformed> {
+    fn copies(&mut self, mut reader: Reader) -> Result<Packet, Malformed> {
+        while !reader.is_empty() && reader.0[0] != tag::RUMORS as u8 {
+            reader.field()?;
+        }
+        let mut copies = Vec::new();
+        self.rumors(reader, |stream, record| copies.push((stream.id, record)))?;
+        Ok(Packet::Copies(copies))
+    }
+
+    /// Reads the rest of a packet, from [`tag::RUMORS`] on.
+    fn rumors(
+        &mut self,
+        mut reader: Reader,
+        mut take: impl FnMut(Stream, Record),
+    ) -> Result<(), Malformed> {
+        if !reader.is_empty() {
+            reader.number()?;
+        }
+        for _ in 0..RUMORS_MAX {
+            if reader.is_empty() {
+                break;
+            }
+            let (stream, record) = self.rumor(&mut reader)?;
+            take(stream, record);
+        }
+        if reader.is_empty() { Ok(()) } else { Err(Malformed) }
+    }
+
+    fn rumor(&mut self, reader: &mut Reader) -> Result<(Stream, Record), Malformed> {
         let head = reader.number()?;
         let last = match head >> 2 {
             0 => self.0.open(NodeId(reader.number()?), reader.number()?),
@@ -617,8 +652,7 @@ impl Decoder {
             last.hops = reader.number()?.try_into().map_err(|_| Malformed)?;
         }
         let record = Record::from_bytes(reader.bytes()?).map_err(|_| Malformed)?;
-        let payload = Payload::kept(record.as_bytes().len());
-        Ok((Rumor { id: Some(last.id), hops: last.hops, payload }, record))
+        Ok((*last, record))
     }
 }
 

@@ -28,6 +28,9 @@ pub struct Greeting {
     pub identity: Option<Identity>,
     /// They show which secrets the sender has. The host makes and checks them.
     pub proofs: Vec<[u8; 32]>,
+    /// Whether the sender understands [notices](super::packet::Packet::Notice) and
+    /// [direct copies](super::packet::Packet::Copies). Versions up to 0.11 don't say.
+    pub takes_shortcuts: bool,
 }
 
 impl Greeting {
@@ -49,6 +52,9 @@ impl Greeting {
         if self.zones != 0 {
             put(&mut out, 9, self.zones);
         }
+        if self.takes_shortcuts {
+            put(&mut out, 10, 1);
+        }
         let len = out.len() - 3;
         out[..3].copy_from_slice(&(len as u32).to_le_bytes()[..3]);
         out
@@ -62,7 +68,7 @@ impl Greeting {
     pub fn from_packet(bytes: Bytes) -> Result<Self, Malformed> {
         let (mut reader, mut incarnation, mut member) = (Reader(bytes), 0, None);
         let (mut format, mut known, mut proofs, mut sparse) = (0, 0, Vec::new(), None);
-        let (mut identity, mut zones) = (None, 0);
+        let (mut identity, mut zones, mut takes_shortcuts) = (None, 0, false);
         while !reader.is_empty() {
             match reader.field()? {
                 Field::Number(1, number) => incarnation = number,
@@ -73,6 +79,7 @@ impl Greeting {
                 Field::Number(7, hash) => sparse = Some(hash),
                 Field::Bytes(8, fields) => identity = Some(Identity::take(fields)?),
                 Field::Number(9, hash) => zones = hash,
+                Field::Number(10, number) => takes_shortcuts = number != 0,
                 _ => {}
             }
         }
@@ -85,6 +92,7 @@ impl Greeting {
             zones,
             identity,
             proofs,
+            takes_shortcuts,
         })
     }
 }

@@ -1,6 +1,6 @@
 //! The packets that nodes send each other.
 
-use gossiper_core::{Frame, NodeId, RumorId, StreamDigest};
+use gossiper_core::{Frame, NodeId, Notice, RumorId, StreamDigest};
 
 use super::attempts::{Aged, Rest};
 use super::attribution::Attribution;
@@ -144,6 +144,10 @@ pub enum Packet {
         /// The sender's subscribers.
         tally: Tally,
     },
+    /// How large messages advance. Only a peer that [takes shortcuts](super::greeting::Greeting::takes_shortcuts) gets this.
+    Notice(Notice),
+    /// Direct copies of the sender's own messages, which the tree brings as well. The same peers get this.
+    Copies(Vec<(RumorId, Record)>),
 }
 
 impl Packet {
@@ -153,6 +157,7 @@ impl Packet {
             Self::Frame { records, .. } => {
                 records.iter().flatten().map(|record| record.as_bytes().len()).sum()
             }
+            Self::Copies(copies) => copies.iter().map(|(_, record)| record.as_bytes().len()).sum(),
             Self::Census { census, .. } => census.size(),
             Self::Tally { tally, .. } => tally.size(),
             Self::Flood { question, .. } => question.held_bytes(),

@@ -70,6 +70,8 @@ pub struct Step {
     pub hops: u32,
     /// How long before the report it was, by a clock that doesn't jump.
     pub age_us: u64,
+    /// Whether the publisher's direct copy came before the tree's push. Versions up to 0.11 don't say.
+    pub is_copy: bool,
 }
 
 impl Question {
@@ -105,8 +107,8 @@ impl Report {
         if let Some(uplink) = uplink {
             put(out, 7, uplink.0);
         }
-        if let Some(Step { via, from, hops, age_us }) = step {
-            put_list(out, 8, [via as u64, from.0, hops.into(), age_us]);
+        if let Some(Step { via, from, hops, age_us, is_copy }) = step {
+            put_list(out, 8, [via as u64, from.0, hops.into(), age_us, is_copy.into()]);
         }
     }
 
@@ -124,7 +126,8 @@ impl Report {
                 Field::Bytes(8, mut step) => {
                     let (via, from) = (VIAS.get(step.number()? as usize), NodeId(step.number()?));
                     let (hops, age_us) = (step.number()? as u32, step.number()?);
-                    report.step = via.map(|&via| Step { via, from, hops, age_us });
+                    let is_copy = !step.is_empty() && step.number()? != 0;
+                    report.step = via.map(|&via| Step { via, from, hops, age_us, is_copy });
                 }
                 _ => {}
             }

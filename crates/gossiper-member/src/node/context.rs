@@ -50,6 +50,17 @@ impl Context {
         self.outputs.push(Output::Send { to, packet });
     }
 
+    /// The time of the input, on the core's clock.
+    pub(super) fn core_now(&self) -> gossiper_core::Instant {
+        gossiper_core::Instant::START + (self.now.at - self.started)
+    }
+
+    /// Whether the node should wait for the large messages that are on their way, instead of asking for them.
+    /// See [`gossiper_core::Node::awaits_bulk`].
+    pub(super) fn awaits_bulk(&self, asked: Option<NodeId>) -> bool {
+        self.core.awaits_bulk(self.core_now(), asked) && self.peers.relieve_slow_relays()
+    }
+
     /// Returns a number that no open query has.
     pub(super) fn next_query(&mut self) -> u64 {
         self.last_query += 1;

@@ -47,6 +47,10 @@ impl Node {
             Input::Member(event) => self.on_member(event),
             Input::Seeds(seeds) => self.values.on_seeds(cx, seeds),
             Input::Received { from, packet } => self.on_packet(from, packet),
+            Input::Arriving { from, len } => {
+                cx.core.on_arriving(cx.core_now(), from, len, &mut cx.outbox);
+                self.carry_out([]);
+            }
             Input::Unreadable(place) => {
                 self.repair.on_unreadable(cx, place);
                 self.run_core(core::Input::Unreadable(place));
@@ -196,6 +200,7 @@ impl Node {
                 cx.peers.set_older(peer);
                 self.values.on_older_peer(peer);
             }
+            Event::TakesShortcuts(peer) => cx.peers.allow_shortcuts(peer),
             Event::Down(peer) => {
                 self.values.on_disconnected(cx, peer);
                 self.audits.on_disconnected(peer);
@@ -240,6 +245,13 @@ impl Node {
         let cx = &mut self.cx;
         match packet {
             Packet::Frame { frame, records } => self.on_frame(from, frame, records),
+            Packet::Copies(copies) => {
+                copies.into_iter().for_each(|(id, record)| self.on_copy(from, id, record));
+            }
+            Packet::Notice(notice) => {
+                cx.core.on_notice(cx.core_now(), from, notice, &mut cx.outbox);
+                self.carry_out([]);
+            }
             Packet::Source(source) => {
                 // A delayed source looks like a correction, so those of other members could go in circles.
                 let is_first_hand = from == source.stream.0;
@@ -353,6 +365,16 @@ impl Node {
         }
     }
 
+    fn on_copy(&mut self, from: NodeId, id: RumorId, record: Record) {
+        let cx = &mut self.cx;
+        let is_refused = Frames::overflow(cx, |_| false).is_some_and(|must_wait| must_wait(id));
+        if id.origin == from && !is_refused {
+            let payload = Payload::kept(record.as_bytes().len());
+            cx.core.on_copy(cx.core_now(), id, &payload, &mut cx.outbox);
+            self.carry_out([Arrived { id: Some(id), record, carrier: Carrier::copy(from) }]);
+        }
+    }
+
     fn leaving_error(&self) -> Option<Arc<io::Error>> {
         self.cx.departures.refuses_writes().then(|| Arc::new(io::Error::other(Leaving)))
     }
@@ -420,9 +442,11 @@ impl Node {
         let sent = self.stream.prepare(cx, &record);
         let sent = self.predecessors.name_in(sent, self.stream.next_id(cx), cx.clock.at(received));
         let (payload, place) = (Payload::kept(sent.as_bytes().len()), cx.core.payload_count());
-        let arrived = Arrived { id: None, record: sent, carrier: Carrier::application(cx.me) };
+        let arrived =
+            Arrived { id: None, record: sent.clone(), carrier: Carrier::application(cx.me) };
         self.run_core_with(core::Input::Broadcast(payload), [arrived]);
         let id = self.cx.core.rumor_id(place)?;
+        self.copies.on_published(&self.cx, &self.traces, place, sent);
         self.stream.on_published(id);
         self.parting.on_published(id);
         self.values.on_published(&mut self.cx);
@@ -437,7 +461,7 @@ impl Node {
 
     fn run_core_with(&mut self, input: core::Input, arrived: impl IntoIterator<Item = Arrived>) {
         let cx = &mut self.cx;
-        let now = core::Instant::START + (cx.now.at - cx.started);
+        let now = cx.core_now();
         let can_wait = match &input {
             core::Input::Received { message: Message::Frame(frame), .. } => {
                 frame.rumors.len() <= GATHERED_MAX
@@ -455,6 +479,11 @@ impl Node {
     /// Empties the core's outbox.
     fn carry_out(&mut self, arrived: impl IntoIterator<Item = Arrived>) {
         let (mut outbox, mut arrived) = (mem::take(&mut self.cx.outbox), arrived.into_iter());
+        for (to, notice) in outbox.drain_notices() {
+            if self.cx.peers.takes_shortcuts(to) {
+                self.cx.send(to, Packet::Notice(notice));
+            }
+        }
         for output in outbox.drain() {
             match output {
                 core::Output::Deliver { place } => {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 use std::{iter, mem};
 
-use gossiper_core::{Frame, NodeId, Payload, Rumor, RumorId, Summary};
+use gossiper_core::{Frame, NodeId, Notice, Payload, Rumor, RumorId, Summary};
 
 use super::context::Context;
 use crate::format::codec::HUGE;
@@ -76,15 +76,10 @@ impl Frames {
         frame: &mut Frame,
         records: &mut Vec<Option<Record>>,
     ) {
-        let Some(awaited) = cx.log.overflow().filter(|_| frame.is_numbered()) else { return };
-        // The writer doesn't know yet which gaps the latest frames have closed.
-        let is_missing = |&id: &RumorId| {
-            frame.rumors.iter().all(|rumor| rumor.id != Some(id))
-                && digests_of([id]).iter().any(|it| cx.core.missing(it).is_some())
-        };
-        let awaited = Progress::from_iter(awaited.ids().iter().copied().filter(is_missing));
-        let must_wait = |id: RumorId| awaited.last_of(id.origin).is_some_and(|last| id > last);
-        let is_refused = |rumor: &Rumor| rumor.id.is_some_and(must_wait);
+        let is_arriving = |id| frame.rumors.iter().any(|rumor| rumor.id == Some(id));
+        let must_wait = frame.is_numbered().then(|| Self::overflow(cx, is_arriving));
+        let Some(must_wait) = must_wait.flatten() else { return };
+        let is_refused = |rumor: &Rumor| rumor.id.is_some_and(&must_wait);
         if frame.rumors.iter().any(|rumor| is_refused(rumor) && rumor.payload.size() >= HUGE) {
             if !cx.peers.get(from).is_some_and(|peer| peer.answers_queries()) {
                 return;
@@ -98,6 +93,21 @@ impl Frames {
         (frame.rumors, *records) = all.filter(|(rumor, _)| !is_refused(rumor)).unzip();
         // The link must still acknowledge the frame, or the peer would repeat it.
         frame.asks |= frame.rumors.is_empty();
+    }
+
+    /// While the reorder buffer is full, this returns a test for the messages that would have to wait there. They
+    /// needn't wait for one that `is_arriving` with them.
+    pub(super) fn overflow(
+        cx: &Context,
+        is_arriving: impl Fn(RumorId) -> bool,
+    ) -> Option<Box<dyn Fn(RumorId) -> bool>> {
+        let awaited = cx.log.overflow()?;
+        // The writer doesn't know yet which gaps the latest frames have closed.
+        let is_missing = |&id: &RumorId| {
+            !is_arriving(id) && digests_of([id]).iter().any(|it| cx.core.missing(it).is_some())
+        };
+        let awaited = Progress::from_iter(awaited.ids().iter().copied().filter(is_missing));
+        Some(Box::new(move |id| awaited.last_of(id.origin).is_some_and(|last| id > last)))
     }
 
     /// The core passes on the last frame of a history like new messages. Its changes may be replaced already,
@@ -144,6 +154,9 @@ impl Frames {
         // The peer paces its history by these requests, so none of it piles up before the disk.
         let waits = last_own.is_some_and(|place| !cx.log.is_stored(place))
             || asks_for_history && cx.batch.bytes() > 0;
+        if frame.streams.is_some() && cx.awaits_bulk(Some(to)) {
+            cx.send(to, Packet::Notice(Notice::Waiting));
+        }
         let packet = Packet::Frame { frame, records };
         if waits {
             cx.batch.packets.push((to, packet));

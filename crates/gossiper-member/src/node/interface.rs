@@ -32,6 +32,8 @@ pub struct Limits {
     pub hidden_messages: usize,
     /// The same in bytes.
     pub hidden_bytes: usize,
+    /// Whether the node sends direct copies of lone messages. They would hide a broken tree from a test.
+    pub sends_copies: bool,
 }
 
 impl Default for Limits {
@@ -43,6 +45,7 @@ impl Default for Limits {
             earlier_messages: 0,
             hidden_messages: 1_000_000,
             hidden_bytes: 1 << 30,
+            sends_copies: true,
         }
     }
 }
@@ -61,6 +64,13 @@ pub enum Input {
         from: NodeId,
         /// The packet.
         packet: Packet,
+    },
+    /// A packet from a member is still arriving. See [`gossiper_core::Node::on_arriving`].
+    Arriving {
+        /// The member.
+        from: NodeId,
+        /// The size of the whole packet.
+        len: usize,
     },
     /// The message at this place in the core can't be read from the disk.
     Unreadable(usize),

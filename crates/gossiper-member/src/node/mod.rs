@@ -29,6 +29,7 @@ use self::ask::search::Search;
 use self::ask::survey::Surveys;
 use self::change::{Changes, VERSION_STEP};
 use self::context::Context;
+use self::copies::Copies;
 use self::departure::Departures;
 use self::disk::Disk;
 use self::frames::Frames;
@@ -53,6 +54,7 @@ mod admission;
 mod ask;
 mod change;
 mod context;
+mod copies;
 mod departure;
 mod disk;
 mod dispatch;
@@ -95,6 +97,7 @@ pub struct Node {
 
     // This node's own messages.
     changes: Changes,
+    copies: Copies,
     stream: OwnStream,
     rollback: Rollback,
 
@@ -173,6 +176,7 @@ impl Node {
             committer,
             ticked: now.at,
             changes: Changes::default(),
+            copies: Copies::new(limits.sends_copies),
             stream: OwnStream::new(&cx, &past.name, limits.stream_messages, random),
             rollback: Rollback::default(),
             frames: Frames::new(&cx),
@@ -262,6 +266,7 @@ impl Node {
     /// Returns work for the disk. Pass it to the [`Worker`](crate::log::write::commit::Worker).
     pub fn submit(&mut self, now: Instant) -> Batch<Packet> {
         self.predecessors.note(&mut self.cx);
+        self.copies.submit(&mut self.cx);
         let batch = self.committer.submit(mem::take(&mut self.cx.batch), now);
         self.frames.trim(&self.cx);
         batch

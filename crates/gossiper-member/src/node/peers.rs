@@ -23,6 +23,8 @@ pub(super) struct Peer {
     pub(super) connection: Connection,
     /// When the connection got into this state.
     pub(super) since: Instant,
+    /// Whether it is up, and understands notices and direct copies.
+    takes_shortcuts: bool,
 }
 
 impl Peer {
@@ -59,7 +61,22 @@ pub(super) struct Peers {
 
 impl Peers {
     pub(super) fn set(&mut self, number: NodeId, connection: Connection, since: Instant) {
-        self.by_number.insert(number, Peer { connection, since });
+        self.by_number.insert(number, Peer { connection, since, takes_shortcuts: false });
+    }
+
+    /// The peer that has just connected understands notices and direct copies.
+    pub(super) fn allow_shortcuts(&mut self, number: NodeId) {
+        self.by_number.entry(number).and_modify(|peer| peer.takes_shortcuts = true);
+    }
+
+    pub(super) fn takes_shortcuts(&self, number: NodeId) -> bool {
+        self.get(number).is_some_and(|peer| peer.takes_shortcuts)
+    }
+
+    /// Whether a slow relay would be relieved. That needs notices from the relay to the publisher, whichever
+    /// members those are.
+    pub(super) fn relieve_slow_relays(&self) -> bool {
+        !self.is_sparse && self.connected().all(|(_, peer)| peer.takes_shortcuts)
     }
 
     /// The peer that has just connected is [older](Connection::Older), or even outdated.

@@ -1,7 +1,7 @@
 //! Delivery traces: how the latest messages have arrived.
 
 use std::collections::VecDeque;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use gossiper_core::{Frame, NodeId, RumorId};
 
@@ -17,6 +17,7 @@ const TRACES_MAX: usize = 10_000;
 pub(super) struct Carrier {
     from: NodeId,
     via: Via,
+    is_copy: bool,
 }
 
 impl Carrier {
@@ -26,12 +27,17 @@ impl Carrier {
             0 if frame.is_history() => Via::CatchUp,
             0 => Via::Gossip,
         };
-        Self { from, via }
+        Self { from, via, is_copy: false }
+    }
+
+    /// A publisher's direct copy.
+    pub(super) fn copy(from: NodeId) -> Self {
+        Self { from, via: Via::Tree, is_copy: true }
     }
 
     /// The application of this node.
     pub(super) fn application(me: NodeId) -> Self {
-        Self { from: me, via: Via::Published }
+        Self { from: me, via: Via::Published, is_copy: false }
     }
 }
 
@@ -41,6 +47,7 @@ struct Trace {
     from: NodeId,
     hops: u32,
     via: Via,
+    is_copy: bool,
 }
 
 /// A ring of the latest arrivals, the oldest first. Queries are rare, so they search it.
@@ -51,13 +58,13 @@ impl Traces {
     pub(super) fn on_delivered(
         &mut self,
         cx: &Context,
-        Carrier { from, via }: Carrier,
+        Carrier { from, via, is_copy }: Carrier,
         id: RumorId,
         place: usize,
         record: &Record,
     ) {
         let via = match via {
-            Via::Tree if cx.core.is_bypass(from, place) => Via::Direct,
+            Via::Tree if !is_copy && cx.core.is_bypass(from, place) => Via::Direct,
             // A short history fits into one frame, which looks like gossip.
             Via::Gossip if predates_connection(cx, from, id, record) => Via::CatchUp,
             via => via,
@@ -69,7 +76,7 @@ impl Traces {
             self.0.reserve_exact((len + 1).min(TRACES_MAX - len));
         }
         let hops = cx.core.hops(place).unwrap_or(0);
-        self.0.push_back(Trace { id, at: cx.now.at, from, hops, via });
+        self.0.push_back(Trace { id, at: cx.now.at, from, hops, via, is_copy });
     }
 
     /// How many of the remembered messages have arrived since this time.
@@ -77,10 +84,16 @@ impl Traces {
         (self.0.len() - self.0.partition_point(|trace| trace.at < since)) as u64
     }
 
+    /// Whether more than `count` messages have arrived within this time. Its cost is constant.
+    pub(super) fn exceed(&self, count: usize, within: Duration, now: Instant) -> bool {
+        self.0.iter().nth_back(count).is_some_and(|trace| now - trace.at < within)
+    }
+
     /// The last step of a message on its way to this node.
     pub(super) fn step(&self, id: RumorId, now: Instant) -> Option<Step> {
-        let &Trace { at, from, hops, via, .. } = self.0.iter().rfind(|trace| trace.id == id)?;
-        Some(Step { via, from, hops, age_us: (now - at).as_micros() as u64 })
+        let &Trace { at, from, hops, via, is_copy, .. } =
+            self.0.iter().rfind(|trace| trace.id == id)?;
+        Some(Step { via, from, hops, age_us: (now - at).as_micros() as u64, is_copy })
     }
 }
 

@@ -14,7 +14,8 @@ use tokio::time::timeout;
 
 use super::cause::Cause;
 use super::outages::Run;
-use super::peer::{Packets, Shared, Wire, invalid, read_greeting};
+use super::packets::{Packets, read_greeting};
+use super::peer::{Shared, Wire, invalid};
 use super::{Links, close};
 use crate::admission::{Secret, to_key};
 use crate::endpoint::WINDOW;

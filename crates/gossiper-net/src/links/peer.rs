@@ -6,31 +6,26 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, mem};
 
-use bytes::BytesMut;
-use futures_util::TryStreamExt as _;
 use gossiper_core::NodeId;
 use gossiper_member::cluster::links::{QUEUE_BYTES_MAX, QUEUE_MAX};
 use gossiper_member::cluster::members::Member;
-use gossiper_member::format::codec::{Decoder, Encoder, PACKET_MAX};
-use gossiper_member::format::greeting::{GREETING_MAX, Greeting};
+use gossiper_member::format::codec::{Decoder, Encoder};
 use gossiper_member::format::values::{Exchange, Part};
 use gossiper_member::node::Input;
-use iroh::endpoint::{Connection, RecvStream, SendStream};
+use iroh::endpoint::{Connection, SendStream};
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task;
-use tokio::time::timeout;
-use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
 use super::Links;
+use super::packets::{Packets, Read, frozen};
 use crate::packet::Packet;
 use crate::reading;
 
-/// How many bytes from one peer may wait for this node. It must be at least [`PACKET_MAX`].
+/// How many bytes from one peer may wait for this node. It must be at least [`PACKET_MAX`](gossiper_member::format::codec::PACKET_MAX).
 const INBOX_BYTES: usize = 16 << 20;
 
-/// How much is written or read at once. Larger writes save little.
+/// How much is written at once. Larger writes save little.
 const WRITE_BYTES: usize = 256 << 10;
-const READ_BYTES: usize = 64 << 10;
 
 /// After a thaw, the packets that have waited arrive within this time, including those that are sent again.
 const HELD_UP_ARRIVE_IN: Duration = Duration::from_secs(1);
@@ -40,42 +35,6 @@ const MEMBERS_PART: usize = 1_000;
 
 pub(super) fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
-}
-
-/// Yields packets without their lengths. Those that arrive together share their memory.
-pub(super) type Packets = FramedRead<RecvStream, LengthDelimitedCodec>;
-
-/// Reads the first packet of a stream, and returns the others.
-pub(super) async fn read_greeting(stream: RecvStream) -> io::Result<(Greeting, Packets)> {
-    let mut codec = LengthDelimitedCodec::builder();
-    codec.little_endian().length_field_length(3).max_frame_length(GREETING_MAX);
-    let mut packets = FramedRead::with_capacity(stream, codec.new_codec(), READ_BYTES);
-    let bytes = packets.try_next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-    packets.decoder_mut().set_max_frame_length(PACKET_MAX);
-    Ok((Greeting::from_packet(bytes.freeze()).map_err(invalid)?, packets))
-}
-
-/// Waits for the next packet. It fails if this process was frozen for so long that the peer has given up the
-/// connection. The waiting packets would then tell clocks of long ago, and make old messages seem new.
-async fn next_packet(
-    packets: &mut Packets,
-    idle_timeout: Duration,
-) -> io::Result<Option<BytesMut>> {
-    let step = idle_timeout / 2;
-    loop {
-        let began = Instant::now();
-        let packet = timeout(step, packets.try_next()).await;
-        if began.elapsed() > step + idle_timeout {
-            return Err(frozen());
-        }
-        if let Ok(packet) = packet {
-            return packet;
-        }
-    }
-}
-
-fn frozen() -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, "this node was frozen")
 }
 
 /// The connection to a peer, as the rest of the node sees it.
@@ -148,9 +107,18 @@ impl Links {
     pub(super) async fn read(&self, from: NodeId, mut packets: Packets) -> io::Result<()> {
         let inbox = Arc::new(Semaphore::new(INBOX_BYTES));
         let (mut decoder, opened) = (Decoder::default(), Instant::now());
-        while let Some(bytes) = next_packet(&mut packets, self.0.timeouts.idle).await? {
+        loop {
+            let bytes = match packets.next(self.0.timeouts.idle).await? {
+                Read::Packet(bytes) => bytes,
+                Read::Arriving(len) => {
+                    let event = (Input::Arriving { from, len }, None);
+                    self.0.events.send(event).await.map_err(io::Error::other)?;
+                    continue;
+                }
+                Read::End => break,
+            };
             let room = inbox.clone().acquire_many_owned(bytes.len() as u32).await;
-            match decoder.decode(bytes.freeze()).map_err(invalid)? {
+            match decoder.decode(bytes).map_err(invalid)? {
                 Some(Packet::Members(members)) => self.learn(from, members),
                 Some(Packet::Need(is_needed)) => {
                     self.change(|links, now| links.on_need(from, is_needed, now))

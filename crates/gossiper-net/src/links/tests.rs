@@ -2,7 +2,6 @@
 
 use std::net::Ipv4Addr;
 
-use futures_util::TryStreamExt as _;
 use gossiper_core::{Frame, Payload, RumorId, StreamDigest};
 use gossiper_member::cluster::links::{Event, IDLE_TIMEOUT};
 use gossiper_member::format::greeting::Greeting;
@@ -11,7 +10,7 @@ use iroh::endpoint::{PortmapperConfig, QuicTransportConfig, SendStream, presets}
 use iroh::{EndpointAddr, NetReportConfig, RelayMode, SecretKey};
 use tracing::Level;
 
-use super::peer::read_greeting;
+use super::packets::{Read, read_greeting};
 use super::*;
 use crate::codec::{ALPN, Decoder};
 use crate::record::Record;
@@ -101,10 +100,12 @@ impl Node {
             Input::Member(
                 Event::Outdated(_)
                 | Event::OffersNoValues(_)
+                | Event::TakesShortcuts(_)
                 | Event::Shape(_)
                 | Event::Zone(..)
                 | Event::Zoning(_),
             ) => Box::pin(self.next()).await,
+            Input::Arriving { .. } => Box::pin(self.next()).await,
             event => panic!("unexpected: {event:?}"),
         }
     }
@@ -190,6 +191,7 @@ async fn greet(node: &Node, key: SecretKey, name: &str) -> (Endpoint, Connection
         sparse: None,
         identity: None,
         proofs: Vec::new(),
+        takes_shortcuts: false,
     };
     stream.write_all(&greeting.to_packet()).await.unwrap();
     (endpoint, connection, stream)
@@ -432,7 +434,7 @@ async fn a_member_of_the_first_release_gets_short_digests() {
         let (_, mut packets) = read_greeting(connection.accept_uni().await.unwrap()).await.unwrap();
         let mut decoder = Decoder::default();
         loop {
-            let bytes = packets.try_next().await.unwrap().unwrap().freeze();
+            let Read::Packet(bytes) = packets.read().await.unwrap() else { continue };
             if let Some(Packet::Frame { frame, .. }) = decoder.decode(bytes).unwrap() {
                 return frame.streams.unwrap().remove(0).beyond;
             }

@@ -97,6 +97,7 @@ fn member_json(name: &str, whereabouts: &Whereabouts, published: Option<SystemTi
     Arrival {
         via: Some(via.into()),
         hops: Some(arrival.hops.into()),
+        copy: arrival.is_copy.then_some(true),
         time_us: Some(since(UNIX_EPOCH)),
         error_us: Some(arrival.error.as_micros() as u64),
         from: (arrival.via != Via::Published).then(|| arrival.from.clone()),

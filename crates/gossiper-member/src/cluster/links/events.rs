@@ -31,6 +31,8 @@ pub enum Event {
     Outdated(NodeId),
     /// The member that has just come up sends values only as a part of the history.
     OffersNoValues(NodeId),
+    /// The member that has just come up understands notices and direct copies.
+    TakesShortcuts(NodeId),
     /// There is no connection to a member anymore.
     Down(NodeId),
 }
@@ -110,6 +112,9 @@ impl Links {
                 }
                 if format < VALUES {
                     events.push(Event::OffersNoValues(number));
+                }
+                if self.links[&number].takes_shortcuts {
+                    events.push(Event::TakesShortcuts(number));
                 }
             }
         }

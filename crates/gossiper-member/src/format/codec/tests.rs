@@ -154,7 +154,7 @@ fn packet() -> impl Strategy<Value = Packet> {
             .prop_map(|(message, members)| Packet::Survey(Question { query: 1, message, members })),
         1 => any::<([u64; 6], bool)>().prop_map(|([query, time_us, count, delivered, published, age_us], holds)| {
             let uplink = holds.then_some(NodeId(7));
-            let step = uplink.map(|from| Step { via: Via::CatchUp, from, hops: 2, age_us });
+            let step = uplink.map(|from| Step { via: Via::CatchUp, from, hops: 2, age_us, is_copy: age_us % 2 == 0 });
             Packet::Report(Report { query, time_us, count, delivered, published, uplink, holds, step })
         }),
         1 => (any::<[u64; 2]>(), vec(digest(), 0..3))

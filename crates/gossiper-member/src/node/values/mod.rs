@@ -6,7 +6,8 @@
 //! 1. **Peers offer their coverage:** the ids of the messages that their keys reflect. They do so on each
 //!    connection, and when it grows. A node that doesn't cover an offer is behind ([`offers`]).
 //! 2. **A node fetches from one peer while it is behind, or while history arrives.** It gets the changes that
-//!    decide the peer's keys, in batches ([`fetch`], [`serve`]).
+//!    decide the peer's keys, in batches ([`fetch`], [`serve`]). If the tree is still bringing large messages over a
+//!    slow link, a fetch would only bring them again, so it waits for a bounded time. Rule 4 waits with it.
 //! 3. **A batch takes effect as a whole,** and the node then covers what the peer did. A batch is the peer's
 //!    state at one moment, so it has each publisher's changes up to some point, or their replacements.
 //! 4. **A node that is behind asks for no history.** So the old values come after the new ones, and lose.
@@ -404,8 +405,12 @@ impl Values {
         let listed = self.status().members.max(cx.peers.len() + 1);
         self.locality.settle(cx, &self.offers, self.offers.comparison(now).members <= listed);
         let is_storing = cx.log.batches_shown() < self.batches_awaited;
+        let is_postponed = !is_storing
+            && self.fetcher.is_none()
+            && self.offers.may_wait(now)
+            && cx.awaits_bulk(None);
         if !is_storing {
-            self.choose_peer(cx);
+            self.choose_peer(cx, is_postponed);
         }
         if let Some(fetcher) = &mut self.fetcher {
             fetcher.resume(cx);
@@ -421,6 +426,8 @@ impl Values {
         comparison.is_open |= is_amid_events || !self.history.is_complete();
         self.standing.update(cx, comparison);
         let announces_at = self.announce(cx, comparison.has_witness);
+        // Without a fetch, the history has no values to wait for.
+        comparison.is_behind &= !is_postponed || self.fetcher.is_some();
         self.delay.update(comparison, cx.peers.connected().next().is_some(), now);
         if comparison.is_behind && !self.delay.applies(now) {
             // The history no longer waits for the values, so its gaps mustn't either.
@@ -454,11 +461,11 @@ impl Values {
     }
 
     /// Applies rules 2 and 5. A fetch stays with its peer if it can, because a new one begins the batch again.
-    fn choose_peer(&mut self, cx: &mut Context) {
+    fn choose_peer(&mut self, cx: &mut Context, is_postponed: bool) {
         let (now, present) = (cx.now.at, self.fetcher.as_ref().map(|it| it.peer));
         let is_far = |peer| cx.peers.is_far(cx.me, peer);
         let rank = |&peer: &NodeId| (is_far(peer), Some(peer) != present);
-        let ahead = self.offers.ahead(now).min_by_key(rank);
+        let ahead = self.offers.ahead(now).min_by_key(rank).filter(|_| !is_postponed);
         let ahead = ahead.filter(|&peer| !is_far(peer) || !self.locality.expects_near_peers());
         let following = self.following.filter(|&(_, until)| now < until);
         let followed =

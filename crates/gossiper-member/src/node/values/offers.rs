@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use gossiper_core::{NodeId, StreamDigest};
+use gossiper_core::{NodeId, POSTPONED_MAX, StreamDigest};
 
 use super::status::Comparison;
 use super::{bounded, send};
@@ -37,6 +37,8 @@ struct Told {
 struct Lead {
     coverage: Vec<StreamDigest>,
     due: Instant,
+    /// Until when the node may wait for bulk data instead of fetching. Only an unasked offer allows that.
+    fetched_by: Instant,
 }
 
 /// The offers of all connected peers.
@@ -137,17 +139,25 @@ impl Offers {
         let Some(knowledge) = self.peers.get_mut(&from) else { return };
         match knowledge {
             Knowledge::Asked(asked) if query == Some(*asked) => {
-                let leads = vec![Lead { coverage, due: now }];
+                let leads = vec![Lead { coverage, due: now, fetched_by: now }];
                 *knowledge = Knowledge::Told(Told { is_joining, members, leads });
             }
             // The peer has become a witness. Its word counts only together with the values that it has got meanwhile.
             Knowledge::Told(told) if needs_witness && told.is_joining && !is_joining => {
-                *told = Told { is_joining, members, leads: vec![Lead { coverage, due: now }] };
+                *told = Told {
+                    is_joining,
+                    members,
+                    leads: vec![Lead { coverage, due: now, fetched_by: now }],
+                };
             }
             Knowledge::Told(told) => {
                 (told.is_joining, told.members) = (is_joining, members);
                 told.leads.truncate(1);
-                told.leads.push(Lead { coverage, due: now + GRACE });
+                told.leads.push(Lead {
+                    coverage,
+                    due: now + GRACE,
+                    fetched_by: now + POSTPONED_MAX,
+                });
             }
             Knowledge::Asked(_) | Knowledge::Unavailable => {}
         }
@@ -175,6 +185,11 @@ impl Offers {
     pub(super) fn ahead(&self, now: Instant) -> impl Iterator<Item = NodeId> {
         let is_due = move |told: &Told| told.leads.first().is_some_and(|lead| lead.due <= now);
         self.answers().filter(move |(_, told)| is_due(told)).map(|(peer, _)| peer)
+    }
+
+    /// Whether the node may still wait for the bulk data that is on its way, instead of fetching from any peer.
+    pub(super) fn may_wait(&self, now: Instant) -> bool {
+        self.answers().flat_map(|(_, told)| &told.leads).all(|lead| now < lead.fetched_by)
     }
 
     /// The coverage in a peer's last offer, which is empty once that offer is settled. `None` while the node awaits an offer.
