@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 
 use super::{Effect, Guarantee, Judge, OVERHEAD};
+use crate::acts::Does;
 use crate::host::Traffic;
+use crate::scenario::SMALL_WRITE_MAX;
 
 /// The log marks a publisher's progress only every 256 messages, so a request may look at that many messages of each.
 const STEPS_PER_PUBLISHER: u64 = 270;
@@ -156,6 +158,9 @@ impl Judge<'_> {
         let removed = &self.nodes[machine].folder.removed;
         let bytes: u64 =
             kept.keys().chain(removed.keys()).map(|&it| self.published[it].bytes + OVERHEAD).sum();
+        // A large value comes twice: among the values, and in the history.
+        let is_large = |does| matches!(does, Does::Fill(_, bytes) if bytes > SMALL_WRITE_MAX);
+        let bytes = bytes + 2 * self.bytes_of_acts(is_large);
         let trip = self.scenario.worst_path().round_trip_ms() + self.scenario.disk_ms;
         // It takes some round trips to connect, and to open the window.
         let budget = 6_000 + 12 * trip + 2 * self.transfer_ms(bytes);

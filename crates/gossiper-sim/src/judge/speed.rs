@@ -13,6 +13,8 @@ use crate::acts::Does;
 use crate::bounds::{Bound, Figure};
 use crate::scenario::Kind;
 
+/// What nodes write before they have met travels by anti-entropy, and their later writes wait for it. That is over by this time.
+const FORMING_MS: u64 = 5_000;
 /// A delay's budget has this time for the nodes' timers, and this many round trips with a write to the disk each.
 const TIMERS_MS: u64 = 1_000;
 const TRIPS: u64 = 4;
@@ -78,7 +80,7 @@ impl Judge<'_> {
             *busy_until_us = now_us.max(*busy_until_us) + path.transfer_ms(1_000 * payload);
             (*busy_until_us - now_us) / 1_000 + path.shortest_ms
         }));
-        if load.is_formed {
+        if load.is_formed && self.now >= FORMING_MS {
             load.timed.insert(written, Timed { at: self.now, by, minimum_ms, congestion_ms });
             if let Written::Act(number) = written
                 && let Does::Fill(..) = self.acts[number].does
