@@ -35,6 +35,9 @@ pub struct Scenario {
     /// How many messages and bytes the reorder buffer holds, if that is less than usual.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reorder_limit: Option<(usize, usize)>,
+    /// Whether nodes send direct copies of lone messages, as real ones do. Copies can hide a broken tree.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sends_copies: bool,
     /// Whether keys, requests, and bulk writes go to topic 0, among its messages. Otherwise, each kind has a small
     /// topic of its own.
     #[serde(default)]
@@ -294,6 +297,7 @@ impl Scenario {
             ..Limits::default()
         };
         let limits = if self.near_limits { near } else { Limits::default() };
+        let limits = Limits { sends_copies: self.sends_copies, ..limits };
         let Some((hidden_messages, hidden_bytes)) = self.reorder_limit else { return limits };
         Limits { hidden_messages, hidden_bytes, ..limits }
     }
@@ -414,6 +418,7 @@ impl Scenario {
             ("total limit", has(|kind| matches!(kind, Kind::Total(_)))),
             ("near limits", self.near_limits),
             ("small reorder buffer", self.reorder_limit.is_some()),
+            ("direct copies", self.sends_copies),
             ("shared topic", self.shares_topic),
             ("drifting clocks", self.clock_ppm.iter().any(|&ppm| ppm != 0)),
             ("narrow bandwidth", self.limits_rates()),

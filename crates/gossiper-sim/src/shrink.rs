@@ -6,11 +6,12 @@ use super::run::play;
 use super::scenario::{Keep, Kind, Scenario, Sequel, What};
 
 /// Each function makes a scenario simpler, and returns whether it changed anything.
-const SIMPLER: [fn(&mut Scenario) -> bool; 16] = [
+const SIMPLER: [fn(&mut Scenario) -> bool; 17] = [
     |it| replace(&mut it.zones, Vec::new()),
     |it| replace(&mut it.clock_ppm, Vec::new()),
     |it| replace(&mut it.memory, Vec::new()),
     |it| replace(&mut it.reorder_limit, None),
+    |it| replace(&mut it.sends_copies, false),
     |it| replace(&mut it.shares_topic, false),
     |it| replace(&mut it.value_bytes, 0),
     |it| replace(&mut it.joins_all, false),

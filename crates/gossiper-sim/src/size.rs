@@ -117,7 +117,8 @@ impl Cluster {
         world.shared_mut().backbone.sites.clone_from(&sites);
         let mut random = Stream::new(seed, "size");
         let (machines, topics) = (vec![Kind::InMemory; nodes], vec![Keep::Forever]);
-        let scenario = Arc::new(Scenario { machines, topics, ..Scenario::default() });
+        let scenario =
+            Arc::new(Scenario { machines, topics, sends_copies: true, ..Scenario::default() });
         let first = Setup::new(scenario.clone(), 0);
         for place in 0..nodes {
             let mut setup =

@@ -27,7 +27,8 @@ impl Scenario {
     /// The same with a choice of faults.
     #[must_use]
     pub fn draw_with(seed: u64, faults: Faults) -> Self {
-        let scenario = Self { seed, ..Self::default() };
+        let sends_copies = Stream::new(seed, "direct copies").chance(0.5);
+        let scenario = Self { seed, sends_copies, ..Self::default() };
         let mut draw = Draw { random: Stream::new(seed, "whole nodes"), scenario };
         draw.cluster();
         let mut is_workload = false;

@@ -511,7 +511,7 @@ impl Process {
         }
     }
 
-    /// Takes in packets, unless the disk is behind.
+    /// Takes in packets and the progress of long ones, unless the disk is behind.
     fn receive(&mut self) {
         let next = |wire: &mut Wire| Some((wire.peer, wire.next_packet()?));
         while self.node.backlog().takes_packets(self.now.at)
@@ -532,6 +532,13 @@ impl Process {
                     self.send(from, Packet::Has { query });
                 }
                 packet => self.pass(node::Input::Received { from, packet }),
+            }
+        }
+        let now = self.uptime;
+        let progress = |wire: &mut Wire| Some((wire.peer, wire.take_progress(now)?));
+        while let Some((from, len)) = self.sockets.wires.values_mut().find_map(progress) {
+            if self.node.backlog().takes_packets(self.now.at) {
+                self.pass(node::Input::Arriving { from, len });
             }
         }
     }

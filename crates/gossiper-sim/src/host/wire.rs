@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
-use gossiper_core::{Instant, NodeId};
+use gossiper_core::{Instant, NodeId, PROGRESS_INTERVAL};
 use gossiper_member::cluster::links::{IDLE_TIMEOUT, KEEP_ALIVE, QUEUE_BYTES_MAX, QUEUE_MAX};
 use gossiper_member::format::codec::{Decoder, Encoder};
 use gossiper_member::format::packet::Packet;
@@ -52,6 +52,8 @@ pub(crate) struct Segment {
     size: usize,
     /// If a packet takes several parts, the last one has all its bytes, which saves copying.
     bytes: Bytes,
+    /// The length of the packet in whose middle it ends.
+    unfinished: Option<usize>,
     /// Everything before this has arrived.
     acked: u64,
 }
@@ -90,8 +92,10 @@ pub(super) struct Wire {
     window: usize,
     pace: Pace,
     expected: u64,
-    early: BTreeMap<u64, Bytes>,
+    early: BTreeMap<u64, Segment>,
     arrived: VecDeque<Bytes>,
+    /// If an unfinished packet has grown since the last report: when the next one is due, and the packet's length.
+    progress: Option<(Instant, usize)>,
     owes_answer: bool,
     heard_at: Instant,
     said_at: Instant,
@@ -120,6 +124,7 @@ impl Wire {
             expected: 1,
             early: BTreeMap::new(),
             arrived: VecDeque::new(),
+            progress: None,
             owes_answer: false,
             heard_at: now,
             said_at: now,
@@ -156,7 +161,8 @@ impl Wire {
 
     pub(super) fn next_wakeup(&self) -> Instant {
         let own = (self.heard_at + IDLE_TIMEOUT).min(self.said_at + KEEP_ALIVE);
-        self.resend_at.map_or(own, |at| own.min(at))
+        let report_at = self.progress.map(|(at, _)| at);
+        self.resend_at.into_iter().chain(report_at).fold(own, Instant::min)
     }
 
     /// A part has arrived.
@@ -179,12 +185,21 @@ impl Wire {
         }
         self.owes_answer = true;
         if segment.number >= self.expected {
-            self.early.insert(segment.number, segment.bytes);
+            self.early.insert(segment.number, segment);
         }
-        while let Some(bytes) = self.early.remove(&self.expected) {
+        while let Some(Segment { bytes, unfinished, .. }) = self.early.remove(&self.expected) {
             self.expected += 1;
+            let same_packet = self.progress.filter(|_| bytes.is_empty());
+            let report_at = same_packet.map_or(now + PROGRESS_INTERVAL, |(at, _)| at);
+            self.progress = unfinished.map(|len| (report_at, len));
             self.arrived.push_back(bytes);
         }
+    }
+
+    /// The length of a packet that has grown [`PROGRESS_INTERVAL`] ago, and is still unfinished.
+    pub(super) fn take_progress(&mut self, now: Instant) -> Option<usize> {
+        let (_, len) = self.progress.take_if(|(at, _)| *at <= now)?;
+        self.is_announced.then_some(len)
     }
 
     /// The next packet, if the node may have it.
@@ -276,8 +291,10 @@ impl Wire {
         let size_max = self.pace.segment_max;
         for start in (0..all.len()).step_by(size_max) {
             let size = size_max.min(all.len() - start);
-            let bytes = all.slice(whole(start)..whole(start + size));
-            self.unsent.push_back(Segment { number: self.next, size, bytes, acked: 0 });
+            let (number, cut) = (self.next, whole(start + size));
+            let bytes = all.slice(whole(start)..cut);
+            let unfinished = (cut < start + size).then(|| (&all[cut..]).get_uint_le(3) as usize);
+            self.unsent.push_back(Segment { number, size, bytes, unfinished, acked: 0 });
             self.next += 1;
         }
         if has_reading {
@@ -308,5 +325,37 @@ fn count(packet: &Packet, traffic: &mut Traffic) {
             traffic.digest_streams = traffic.digest_streams.max(streams as u64);
         }
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gossiper_member::cluster::members::{Key, Member};
+    use gossiper_world::seed::at_ms;
+
+    use super::*;
+
+    #[test]
+    fn a_long_packet_is_reported_only_while_it_grows_and_is_unfinished() {
+        let pace = Pace { window_max: WINDOW_FIRST, segment_max: 1_000 };
+        let [mut sender, mut receiver] =
+            [0, 1].map(|to| Wire::new(to, 0, NodeId(to as u64), pace, Instant::START));
+        receiver.is_announced = true;
+        let member = Member::new("n0".into(), NodeId(1), Key([0; 32]), vec!["0:0".into()]);
+        sender.send(Packet::Members(vec![member; 200]));
+        let segments = sender.flush(Instant::START, &mut Traffic::default(), |_, _, _| ());
+        let len = segments.iter().map(|segment| segment.size).sum::<usize>() - 3;
+        // The packet stalls after four segments, and all others arrive before the next report.
+        let arrivals = [0, 60, 120, 180].into_iter().chain(500..);
+        let mut segments = arrivals.zip(segments).peekable();
+        let mut reports = Vec::new();
+        for ms in 0..1_000 {
+            if let Some((_, segment)) = segments.next_if(|(at, _)| *at == ms) {
+                receiver.receive(segment, at_ms(ms));
+            }
+            reports.extend(receiver.take_progress(at_ms(ms)).map(|len| (ms, len)));
+        }
+        assert_eq!(reports, [(100, len), (220, len)]);
+        assert!(matches!(receiver.next_packet(), Some(Packet::Members(_))));
     }
 }

@@ -84,7 +84,7 @@ fn distant_node(nodes: usize, kbit: u64, round_trip_ms: u32, keys: usize) -> Sce
 
 /// The machines besides the hub take turns to write four flags per second. Each must take the direct way.
 fn lone_changes(links: Vec<Link>, bytes: usize) -> Scenario {
-    let mut scenario = cluster(links);
+    let mut scenario = Scenario { sends_copies: true, ..cluster(links) };
     let others = Vec::from_iter(1..scenario.machines.len());
     for (index, &machine) in (0..20).zip(others.iter().cycle()) {
         put(&mut scenario, BEGIN_MS + 250 * index, machine, bytes);
@@ -135,13 +135,11 @@ fn assert_within_bounds(name: &str) {
 }
 
 #[test]
-#[ignore = "the protocol still breaks this bound"]
 fn a_slow_link_carries_a_large_value_about_once() {
     assert_within_bounds("large-values-are-sent-again");
 }
 
 #[test]
-#[ignore = "the protocol still breaks this bound"]
 fn a_slow_member_costs_the_others_at_most_a_second() {
     assert_within_bounds("slow-member-delays-the-others");
 }
@@ -158,20 +156,17 @@ fn a_distant_node_gets_its_values_at_the_speed_of_its_link() {
 }
 
 #[test]
-#[ignore = "the protocol still breaks this bound"]
 fn a_lone_change_takes_no_detour_through_a_far_hub() {
     assert_within_bounds("lone-change-detours-through-the-hub");
 }
 
 #[test]
-#[ignore = "the protocol still breaks this bound"]
 fn a_lone_change_does_not_wait_for_a_frozen_or_dead_hub() {
     assert_within_bounds("frozen-hub-delays-lone-changes");
     assert_within_bounds("dead-hub-delays-lone-changes");
 }
 
 #[test]
-#[ignore = "the protocol still breaks this bound"]
 fn steady_bulk_data_postpones_a_repair_only_briefly() {
     assert_within_bounds("bulk-data-postpones-a-repair");
 }
