@@ -37,8 +37,8 @@ struct Timed {
     by: usize,
     /// The least delay to each machine.
     minimum_ms: Vec<u64>,
-    /// How long the slowest link would be busy if it had to relay every write so far to every member.
-    congestion_ms: u64,
+    /// How much of [`Load::relay_us`] was over before this write. The rest may share a link with it.
+    relayed_us: u64,
 }
 
 /// The writes of a run, and the load that they put on the links.
@@ -51,7 +51,8 @@ pub(super) struct Load {
     awaited: BTreeMap<usize, Vec<usize>>,
     /// Until when the path from one machine to another is busy with the first one's payloads, in µs.
     busy_until_us: BTreeMap<(usize, usize), u64>,
-    /// The same for [`Timed::congestion_ms`].
+    /// How long the slowest link would need to relay all writes so far to all members, and when it would be done.
+    relay_us: u64,
     congested_until_us: u64,
     /// The size of each machine's payloads, and of all messages with their headers.
     payload_bytes: BTreeMap<usize, u64>,
@@ -73,7 +74,8 @@ impl Judge<'_> {
         let relayed = bytes * (members as u64).saturating_sub(1);
         let relay_us = self.scenario.worst_path().transfer_ms(1_000 * relayed);
         load.congested_until_us = load.congested_until_us.max(now_us) + relay_us;
-        let congestion_ms = (load.congested_until_us - now_us) / 1_000;
+        load.relay_us += relay_us;
+        let relayed_us = load.relay_us - (load.congested_until_us - now_us);
         let minimum_ms = Vec::from_iter((0..self.nodes.len()).map(|to| {
             let path = self.scenario.path(by, to);
             let busy_until_us = load.busy_until_us.entry((by, to)).or_default();
@@ -81,7 +83,7 @@ impl Judge<'_> {
             (*busy_until_us - now_us) / 1_000 + path.shortest_ms
         }));
         if load.is_formed && self.now >= FORMING_MS {
-            load.timed.insert(written, Timed { at: self.now, by, minimum_ms, congestion_ms });
+            load.timed.insert(written, Timed { at: self.now, by, minimum_ms, relayed_us });
             if let Written::Act(number) = written
                 && let Does::Fill(..) = self.acts[number].does
             {
@@ -105,14 +107,15 @@ impl Judge<'_> {
 
     /// A machine shows a write for the first time.
     pub(super) fn check_arrival(&mut self, machine: usize, written: Written) {
-        let timed = self.load.as_ref().and_then(|load| load.timed.get(&written));
-        let Some(timed) = timed.filter(|it| it.by != machine) else { return };
+        let Some(load) = &self.load else { return };
+        let Some(timed) = load.timed.get(&written).filter(|it| it.by != machine) else { return };
         let (bounds, by, minimum) = (&self.scenario.bounds, timed.by, timed.minimum_ms[machine]);
         let counts = |it| bounds.among.is_empty() || bounds.among.contains(&it);
         let limit = match bounds.delay {
             Some(bound) if counts(by) && counts(machine) => Limit::Bound(bound),
             None if self.scenario.is_uneventful() => {
-                Limit::Budget(minimum + timed.congestion_ms + self.slack_ms())
+                let congestion_ms = (load.relay_us - timed.relayed_us) / 1_000;
+                Limit::Budget(minimum + congestion_ms + self.slack_ms())
             }
             _ => return,
         };
