@@ -172,6 +172,12 @@ fn steady_bulk_data_postpones_a_repair_only_briefly() {
 }
 
 #[test]
+#[ignore = "the protocol still breaks this bound"]
+fn steady_large_values_postpone_a_repair_only_briefly() {
+    assert_within_bounds("fetch-of-values-postpones-a-repair");
+}
+
+#[test]
 #[ignore = "many clusters, which .ci/slow runs"]
 fn slow_the_bounds_hold_for_other_sizes_rates_and_numbers_of_nodes() {
     let mut failures = Vec::new();
