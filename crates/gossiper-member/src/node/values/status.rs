@@ -137,7 +137,7 @@ impl Standing {
             headcount: Headcount { members, members_up: 1, others: members - 1 },
             has_values: reads == Reads::Served,
             founding: Founding::default(),
-            confirmation: Confirmation::new(past.incarnation),
+            confirmation: Confirmation::new(past, members),
             waiting_since: None,
             is_last_member: past.is_last_member,
             contact: Contact::Alone,
@@ -251,7 +251,9 @@ impl Standing {
         let Headcount { members, members_up, .. } = self.headcount;
         let are_all_up = members_up >= members.max(comparison.members);
         let meets_all = company == Company::Compared && self.phase.is_witness() && are_all_up;
-        self.confirmation.update(cx, company == Company::Alone, meets_all);
+        // A backup may say that the node is the last member, although others have joined since.
+        let is_alone = company == Company::Alone && self.founding.joins() == 0;
+        self.confirmation.update(cx, is_alone, meets_all);
 
         self.has_values = self.phase.reads() == Reads::Served || company == Company::Alone;
         let can_store = cx.backlog.failure(now).is_none();

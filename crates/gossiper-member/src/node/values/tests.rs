@@ -1,6 +1,7 @@
 //! The rules of the module, on a few nodes. The lab's swarm checks them under random faults.
 
 mod founding;
+mod readers;
 mod zones;
 
 use std::ops::Range;
