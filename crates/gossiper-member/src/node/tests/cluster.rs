@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gossiper_core::NodeId;
 use tokio::sync::oneshot;
@@ -31,6 +31,13 @@ use crate::store::faulty::Faulty;
 /// Each connection carries one packet per step.
 pub(in crate::node) const STEP: Duration = Duration::from_millis(5);
 
+/// The delay and the rate of each direction of a connection. Only messages and values take time to transfer.
+#[derive(Clone, Copy)]
+pub(in crate::node) struct Link {
+    pub(in crate::node) delay: Duration,
+    pub(in crate::node) kbit: u64,
+}
+
 pub(in crate::node) struct Host {
     pub(in crate::node) disk: Faulty,
     pub(in crate::node) log: Log,
@@ -49,7 +56,10 @@ pub(in crate::node) struct Cluster {
     /// The settings of the next node that starts.
     pub(in crate::node) retentions: Retentions,
     pub(in crate::node) room: Option<u64>,
-    wires: BTreeMap<(usize, usize), VecDeque<Packet>>,
+    /// The packets on their way, each with the earliest time of its arrival.
+    wires: BTreeMap<(usize, usize), VecDeque<(Instant, Packet)>>,
+    /// Without this, a packet can arrive in the next step.
+    pub(in crate::node) link: Option<Link>,
     /// How many bytes of messages and values each node has sent to each other one.
     pub(in crate::node) carried: BTreeMap<(usize, usize), usize>,
     /// Packets for which this returns `true` are lost.
@@ -92,6 +102,7 @@ impl Cluster {
             retentions,
             room: None,
             wires: BTreeMap::new(),
+            link: None,
             carried: BTreeMap::new(),
             loses: Box::new(|_| false),
             alters: |_| {},
@@ -129,8 +140,14 @@ impl Cluster {
             let to = (0..self.hosts.len()).find(|&other| self.number(other) == to).unwrap();
             let sources = self.sources_of(at, to, &packet);
             if let Some(wire) = self.wires.get_mut(&(at, to)).filter(|_| !(self.loses)(&packet)) {
-                *self.carried.entry((at, to)).or_default() += payload_bytes(&packet);
-                wire.extend(sources.into_iter().map(Packet::Source).chain([packet]));
+                let bytes = payload_bytes(&packet);
+                *self.carried.entry((at, to)).or_default() += bytes;
+                let arrives = self.link.map_or(now.at, |Link { delay, kbit }| {
+                    let begins = wire.back().map_or(now.at, |last| last.0).max(now.at + delay);
+                    begins + Duration::from_micros(bytes as u64 * 8_000 / kbit)
+                });
+                let packets = sources.into_iter().map(Packet::Source).chain([packet]);
+                wire.extend(packets.map(|packet| (arrives, packet)));
             }
         }
     }
@@ -246,7 +263,11 @@ impl Cluster {
     pub(in crate::node) fn step(&mut self) {
         self.advance(STEP);
         for (from, to) in Vec::from_iter(self.wires.keys().copied()) {
-            if let Some(packet) = self.wires.get_mut(&(from, to)).and_then(VecDeque::pop_front) {
+            let has_arrived = |wire: &&mut VecDeque<(Instant, Packet)>| {
+                wire.front().is_some_and(|&(arrives, _)| arrives <= self.now.at)
+            };
+            let wire = self.wires.get_mut(&(from, to)).filter(has_arrived);
+            if let Some((_, packet)) = wire.and_then(VecDeque::pop_front) {
                 self.pass(to, Input::Received { from: self.number(from), packet });
             }
         }

@@ -19,9 +19,12 @@ const PART_MIN: u64 = 8 << 10;
 pub(super) const PART_MAX: u64 = GROUP_BYTES as u64;
 const PART_FIRST: u64 = 32 << 10;
 /// New messages wait behind a part. So parts grow while they take less than the first time, and shrink when
-/// they take more than the second.
+/// they take more than the second. Both times include the round trip, so a distant peer has longer [`thresholds`].
 const FAST: Duration = Duration::from_millis(400);
 const SLOW: Duration = Duration::from_secs(1);
+/// A longer round trip counts as this one, because it comes from a queue rather than from the distance. A link over a
+/// geostationary satellite has about 600 ms.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 /// The pause between two batches. A new change takes up to this much longer while history arrives.
 const PAUSE: Duration = Duration::from_millis(50);
 /// After this time, the node asks whether a request or its answer was lost.
@@ -128,14 +131,11 @@ impl Fetcher {
         cx: &mut Context,
         admission: &mut Admission,
         part: Part,
+        round_trip: Duration,
     ) -> Fetched {
         let (now, Part { changes, is_last, coverage, .. }) = (cx.now.at, part);
         if let Turn::Asked { since, .. } = self.turn {
-            if now - since > SLOW {
-                self.bytes = (self.bytes / 2).max(PART_MIN);
-            } else if now - since < FAST && !is_last {
-                self.bytes = (self.bytes * 2).min(PART_MAX);
-            }
+            self.bytes = next_size(self.bytes, now - since, round_trip, is_last);
         }
         self.number += 1;
         self.turn = Turn::Pausing { until: if is_last { now + PAUSE } else { now } };
@@ -172,5 +172,58 @@ impl Fetcher {
             self.has_changes = true;
             cx.batch.push_previews(readable);
         }
+    }
+}
+
+/// [`FAST`] and [`SLOW`] for a peer at this distance.
+///
+/// QUIC spreads a full congestion window over about one round trip, so a part takes two round trips even on a link with
+/// room for more. Two and a half leave a margin. If the link is the limit after all, the doubled part takes less than four.
+fn thresholds(round_trip: Duration) -> (Duration, Duration) {
+    let round_trip = round_trip.min(ROUND_TRIP_MAX);
+    (FAST.max(round_trip * 5 / 2), SLOW.max(round_trip * 4))
+}
+
+/// Whether this round trip is long enough to affect the size of parts.
+pub(super) fn is_distant(round_trip: Duration) -> bool {
+    thresholds(round_trip) != (FAST, SLOW)
+}
+
+/// The size of the next part, after one of up to `bytes` has arrived `time` after its request. The last part of a batch
+/// may be nearly empty, so it doesn't show that the link can carry more.
+fn next_size(bytes: u64, time: Duration, round_trip: Duration, is_last: bool) -> u64 {
+    let (fast, slow) = thresholds(round_trip);
+    if time > slow {
+        (bytes / 2).max(PART_MIN)
+    } else if time < fast && !is_last {
+        (bytes * 2).min(PART_MAX)
+    } else {
+        bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_part_is_fast_or_slow_by_fixed_times_or_by_the_capped_round_trip() {
+        let ms = Duration::from_millis;
+        for (round_trip, fast, slow) in
+            [(0, 400, 1_000), (160, 400, 1_000), (300, 750, 1_200), (9_000, 2_500, 4_000)]
+        {
+            let after = |time| next_size(PART_FIRST, ms(time), ms(round_trip), false);
+            let expected = [2 * PART_FIRST, PART_FIRST, PART_FIRST, PART_FIRST / 2];
+            assert_eq!([fast - 1, fast, slow, slow + 1].map(after), expected, "at {round_trip} ms");
+            assert_eq!(is_distant(ms(round_trip)), round_trip > 160);
+        }
+    }
+
+    #[test]
+    fn parts_keep_their_bounds_and_do_not_grow_after_the_last_one() {
+        let zero = Duration::ZERO;
+        assert_eq!(next_size(PART_MAX, zero, zero, false), PART_MAX);
+        assert_eq!(next_size(PART_MIN, 2 * SLOW, zero, false), PART_MIN);
+        assert_eq!(next_size(PART_FIRST, zero, zero, true), PART_FIRST);
     }
 }

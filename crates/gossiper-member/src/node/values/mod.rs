@@ -28,6 +28,7 @@ mod history;
 mod locality;
 mod offers;
 mod phase;
+mod round_trips;
 mod serve;
 pub(super) mod status;
 
@@ -38,7 +39,7 @@ use std::{cmp, mem};
 use gossiper_core::{Frame, NodeId, StreamDigest};
 
 use self::baselines::Baselines;
-use self::fetch::{Fetched, Fetcher};
+use self::fetch::{Fetched, Fetcher, is_distant};
 use self::founding::{Awaited, Seed};
 use self::history::History;
 use self::locality::Locality;
@@ -338,7 +339,7 @@ impl Values {
     fn on_part(&mut self, cx: &mut Context, admission: &mut Admission, from: NodeId, part: Part) {
         let fetcher = self.fetcher.as_mut().filter(|it| it.awaits(from, part.query, part.number));
         let Some(fetcher) = fetcher else { return };
-        let fetched = fetcher.on_part(cx, admission, part);
+        let fetched = fetcher.on_part(cx, admission, part, self.offers.round_trip(from));
         self.batches_committed += u64::from(fetched == Fetched::Committed);
         if fetched != Fetched::More {
             self.baselines.on_fetched(from, self.batches_committed);
@@ -474,6 +475,10 @@ impl Values {
         if wanted != present {
             if let Some(fetcher) = self.fetcher.take() {
                 fetcher.end(cx);
+            }
+            // The first offer may have waited behind everything else that a new connection carries.
+            if let Some(peer) = wanted.filter(|&peer| is_distant(self.offers.round_trip(peer))) {
+                self.offers.time(cx, peer);
             }
             self.fetcher = wanted.map(|peer| Fetcher::begin(cx, peer));
         }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use gossiper_core::{NodeId, POSTPONED_MAX, StreamDigest};
 
+use super::round_trips::RoundTrips;
 use super::status::Comparison;
 use super::{bounded, send};
 use crate::format::values::{Exchange, Offer};
@@ -52,14 +53,14 @@ pub(super) struct Offers {
     told: BTreeMap<NodeId, u64>,
     /// The streams in recent offers that the ticks haven't made up for yet.
     listed: usize,
+    round_trips: RoundTrips,
 }
 
 impl Offers {
     /// Forgets what a peer has said, and asks it.
     pub(super) fn ask(&mut self, cx: &mut Context, peer: NodeId) {
-        let query = cx.next_query();
+        let query = self.time(cx, peer);
         self.peers.insert(peer, Knowledge::Asked(query));
-        send(cx, peer, Exchange::Ask { query });
     }
 
     /// The same for all peers that answer.
@@ -70,6 +71,19 @@ impl Offers {
         }
     }
 
+    /// Asks a peer for an offer, and measures the round trip. Returns the query.
+    pub(super) fn time(&mut self, cx: &mut Context, peer: NodeId) -> u64 {
+        let query = cx.next_query();
+        self.round_trips.on_asked(peer, query, cx.now.at);
+        send(cx, peer, Exchange::Ask { query });
+        query
+    }
+
+    /// The shortest time in which a peer has answered on this connection.
+    pub(super) fn round_trip(&self, peer: NodeId) -> Duration {
+        self.round_trips.to(peer)
+    }
+
     pub(super) fn on_unavailable(&mut self, peer: NodeId) {
         self.peers.insert(peer, Knowledge::Unavailable);
     }
@@ -77,6 +91,7 @@ impl Offers {
     pub(super) fn on_disconnected(&mut self, peer: NodeId) {
         self.peers.remove(&peer);
         self.told.remove(&peer);
+        self.round_trips.on_disconnected(peer);
     }
 
     /// Sends a peer `offer`, with the node's coverage. Returns how many streams that has.
@@ -136,6 +151,9 @@ impl Offers {
     ) {
         let Offer { query, coverage, is_joining, members, .. } = offer;
         let members = usize::try_from(members).unwrap_or(usize::MAX);
+        if let Some(query) = query {
+            self.round_trips.on_answer(from, query, now);
+        }
         let Some(knowledge) = self.peers.get_mut(&from) else { return };
         match knowledge {
             Knowledge::Asked(asked) if query == Some(*asked) => {

@@ -1,5 +1,6 @@
 //! The rules of the module, on a few nodes. The lab's swarm checks them under random faults.
 
+mod distance;
 mod founding;
 mod readers;
 mod zones;
