@@ -239,6 +239,8 @@ impl Reader {
     /// If the node doesn't know the reader or the position, or can't store it.
     pub async fn confirm(&self, upto: impl Into<Bookmark>) -> Result<(), ReaderError> {
         self.gossiper.wait_for_values().await.map_err(PublishError::from)?;
+        // A restored node that hasn't heard of its seeds would overwrite the acknowledgements that they have.
+        self.gossiper.0.board.joins_heard().await;
         let _turn = self.turn().await;
         let reader = self.load()?.ok_or(ReaderError::Unknown)?;
         let links = &self.gossiper.0.links;

@@ -130,6 +130,11 @@ impl Board {
         self.report.borrow().unheard_joins > 0
     }
 
+    /// Ends when the node has heard of all calls of [`Gossiper::join`] so far, or has shut down.
+    pub(crate) async fn joins_heard(&self) {
+        _ = self.report.subscribe().wait_for(|it| it.is_closed || it.unheard_joins == 0).await;
+    }
+
     pub(crate) fn is_proven(&self) -> bool {
         self.report.borrow().status.is_proven
     }
@@ -140,9 +145,10 @@ impl Board {
 
     fn change(&self, change: impl FnOnce(&mut Report)) {
         let has_changed = self.report.send_if_modified(|report| {
-            let before = (report.status(), report.status, report.is_closed);
+            let seen = |it: &Report| (it.status(), it.status, it.unheard_joins, it.is_closed);
+            let before = seen(report);
             change(report);
-            before != (report.status(), report.status, report.is_closed)
+            before != seen(report)
         });
         if has_changed {
             let _turn = self.changed.0.lock().unwrap_or_else(PoisonError::into_inner);

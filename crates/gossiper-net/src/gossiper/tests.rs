@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use gossiper_member::format::reader::{ACKNOWLEDGED, Acknowledged};
 use gossiper_member::log::{Look, Next};
 use iroh::protocol::Router;
 use tokio::time::{sleep, timeout};
@@ -145,4 +146,22 @@ async fn older_releases_delay_what_they_would_misread_and_then_cannot_join() {
     let node = start("a", folder.path(), None).await;
     sleep(Duration::from_secs(3)).await;
     assert!(!node.is_connected_to("released"));
+}
+
+#[tokio::test]
+async fn an_acknowledgement_right_after_join_overwrites_no_earlier_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let a = start("a", folder.path(), None).await;
+    a.gossiper.topic("t").publish("m").await.unwrap();
+    let reader = a.gossiper.reader("r");
+    let mut messages = reader.follow(["t"], Since::Start).await.unwrap();
+    messages.next().await.unwrap().unwrap();
+
+    let silent = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    a.gossiper.join([format!("b@{}", silent.local_addr().unwrap()).parse().unwrap()]).unwrap();
+    reader.confirm(messages.bookmark()).await.unwrap();
+    let me = a.gossiper.0.links.with_members(|members| members.me().number);
+    let key = a.gossiper.0.log.next_key(ACKNOWLEDGED, "").unwrap();
+    assert_ne!(*key, Acknowledged::key("r", me), "the key must be provisional");
+    a.stop().await;
 }
