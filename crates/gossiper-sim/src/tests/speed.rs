@@ -150,7 +150,6 @@ fn a_member_that_only_sends_slowly_is_bypassed() {
 }
 
 #[test]
-#[ignore = "the protocol still breaks this bound"]
 fn a_distant_node_gets_its_values_at_the_speed_of_its_link() {
     assert_within_bounds("distant-node-gets-its-values-slowly");
 }
