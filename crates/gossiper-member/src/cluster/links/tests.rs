@@ -303,6 +303,7 @@ fn a_member_that_would_misread_messages_is_refused() {
         zones: 0,
         identity: None,
         proofs: Vec::new(),
+        takes_shortcuts: false,
     };
     let now = cluster.now;
     let node = &mut cluster.nodes[a];
