@@ -125,7 +125,7 @@ impl Judge<'_> {
 
     fn on_gap(&mut self, machine: usize, limit: &'static str) {
         let node = &mut self.nodes[machine];
-        node.folder.has_gap = true;
+        (node.folder.has_gap, node.has_missed) = (true, true);
         self.outcome.limits.add(limit, 1);
         // After a snapshot, the notice can get a position that the subscriber has passed.
         for seen in

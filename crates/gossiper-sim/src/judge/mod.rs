@@ -164,6 +164,8 @@ pub(super) struct Node {
     pub(super) room: Option<u64>,
     /// Whether it has ever lacked room when it removed messages.
     was_short: bool,
+    /// Whether it has ever given up or skipped a removed message.
+    has_missed: bool,
     /// Until when it was leaving, and whether it goes because a hand-over has allowed that.
     pub(super) leaving_until: u64,
     has_handed_over: bool,

@@ -113,7 +113,8 @@ impl Judge<'_> {
         let counts = |it| bounds.among.is_empty() || bounds.among.contains(&it);
         let limit = match bounds.delay {
             Some(bound) if counts(by) && counts(machine) => Limit::Bound(bound),
-            None if self.scenario.is_uneventful() => {
+            // If retention has removed a message on its way, the later ones wait for a search among all members.
+            None if self.scenario.is_uneventful() && !self.nodes[machine].has_missed => {
                 let congestion_ms = (load.relay_us - timed.relayed_us) / 1_000;
                 Limit::Budget(minimum + congestion_ms + self.slack_ms())
             }
