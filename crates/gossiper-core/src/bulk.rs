@@ -4,7 +4,7 @@
 //! doesn't, so the nodes tell each other of its progress:
 //!
 //! 1. The host reports each long packet that is advancing, and the node tells the sender
-//!    ([`Notice::Arriving`]). At both ends, the link's time-out counts from the last progress.
+//!    ([`Notice::Arriving`]). At both ends, no acknowledgement is overdue while the packet advances.
 //! 2. The sender tells the nodes behind the receiver that their value is on its way ([`Notice::Coming`]).
 //! 3. A node that awaits bulk data says so before its digests ([`Notice::Waiting`]). The answers then leave
 //!    out large values for up to [`POSTPONED_MAX`]. Small values are repaired as always.
@@ -113,7 +113,7 @@ impl Node {
     pub fn awaits_bulk(&self, now: Instant, asked: Option<NodeId>) -> bool {
         let arriving = self.bulk.arriving.iter().filter(|&(&from, _)| Some(from) != asked);
         let mut progress = arriving.map(|(_, &at)| at).chain(self.bulk.coming);
-        let mut failures = self.links.values().filter_map(|link| link.suspect_since());
+        let mut failures = self.links.values().filter_map(|link| link.silent_since());
         progress.any(|at| now - at < ADVANCES_FOR) && failures.all(|at| now - at >= DOUBTS_FOR)
     }
 

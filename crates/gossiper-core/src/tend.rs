@@ -186,7 +186,7 @@ impl Node {
         if let Some(round_trip) = heard.round_trip {
             self.usual_rtt = Some(Rtt::with(self.usual_rtt, round_trip));
         }
-        let is_tested = heard.has_answered && self.place.crossings.untested.contains(&from);
+        let is_tested = heard.round_trip.is_some() && self.place.crossings.untested.contains(&from);
         // If a frame outside of the link has shown the restart, a root's first frame isn't a move.
         if heard.is_back || heard.has_moved || heard.is_first || is_tested {
             self.refresh_place();

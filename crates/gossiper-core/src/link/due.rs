@@ -133,7 +133,8 @@ impl Link {
             }
             since.min(first.at + rates.ack_delay_max).max(self.health.struck.unwrap_or_default())
         });
-        let framed = framed.map(|since| self.after_progress(since) + self.patience(around));
+        let framed = framed
+            .map(|since| (since + self.patience(around)).max(self.stalls_at(since, rates.timeout)));
         framed.into_iter().chain(self.plain_overdue_at(around)).min()
     }
 

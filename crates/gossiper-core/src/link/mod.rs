@@ -161,9 +161,7 @@ pub(crate) struct Heard {
     pub(crate) has_moved: bool,
     /// This is the first frame that says anything about its uplink.
     pub(crate) is_first: bool,
-    /// The neighbor has acknowledged a frame.
-    pub(crate) has_answered: bool,
-    /// A new measurement of the round trip, unless a long packet has distorted it.
+    /// A new measurement of the round trip.
     pub(crate) round_trip: Option<Duration>,
 }
 
@@ -199,6 +197,11 @@ impl Link {
 
     pub(crate) fn suspect_since(&self) -> Option<Instant> {
         self.health.suspect.map(|suspect| suspect.since)
+    }
+
+    /// When the neighbor became a suspect, unless it has shown a sign of life since.
+    pub(crate) fn silent_since(&self) -> Option<Instant> {
+        self.suspect_since().filter(|&since| self.health.heard <= since)
     }
 
     /// When the neighbor last acknowledged a frame.
@@ -329,14 +332,12 @@ impl Link {
             if let Some((since, _)) = oldest {
                 self.on_carried(now, since + acked.delay, bytes_before - self.bytes_in_flight());
             }
-            if !self.has_advanced_since(newest) {
-                self.health.rtt = Some(Rtt::with(self.health.rtt, sample));
-                heard.round_trip = Some(sample);
-            }
+            self.progress.on_round_trip(newest, sample);
+            self.health.rtt = Some(Rtt::with(self.health.rtt, sample));
             self.out.flow.on_round_trip(now, newest, sample, rates.queueing);
             self.health.answered = Some(now);
             heard.held = held;
-            heard.has_answered = true;
+            heard.round_trip = Some(sample);
             heard.is_back = self.on_answer();
         }
         debug_assert!(
@@ -413,7 +414,7 @@ impl Link {
     pub(crate) fn is_lost(&mut self, now: Instant) -> bool {
         let framed = self.out.in_flight.front().map(|sent| sent.at);
         let first = framed.into_iter().chain(self.plain.oldest()).min().unwrap_or(now);
-        if self.health.struck.is_some() || self.health.heard <= self.after_progress(first) {
+        if self.health.struck.is_some() || self.health.heard <= self.last_progress(first) {
             return true;
         }
         self.health.struck = Some(now);

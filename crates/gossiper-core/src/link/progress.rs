@@ -1,12 +1,12 @@
 //! Long packets on a slow link: whether one is advancing, and how fast the link is.
 //!
 //! A megabyte takes 0.8 s at 10 Mbit/s, which is longer than the time-out of its acknowledgement. So
-//! the time-out counts from the last progress of a packet in either direction: an acknowledgement also
-//! waits behind a long packet from the neighbor.
+//! a frame isn't overdue while a packet advances. That holds for both directions, because an acknowledgement
+//! also waits behind a long packet from the neighbor.
 
 use core::time::Duration;
 
-use super::{Link, Rtt};
+use super::Link;
 use crate::Instant;
 use crate::bulk::{BULK_BYTES, POSTPONED_MAX};
 
@@ -35,6 +35,17 @@ pub(super) struct Progress {
     yielded: Duration,
     /// The pace of the last acknowledged frame that had [`BULK_BYTES`].
     pace: Option<Pace>,
+    /// The shortest round trip that no long packet has held up.
+    round_trip: Option<Duration>,
+}
+
+impl Progress {
+    /// The answer to a frame that was sent then has taken this long.
+    pub(super) fn on_round_trip(&mut self, sent: Instant, sample: Duration) {
+        if self.advanced < Some(sent) {
+            self.round_trip = Some(self.round_trip.map_or(sample, |shortest| shortest.min(sample)));
+        }
+    }
 }
 
 impl Link {
@@ -58,15 +69,23 @@ impl Link {
         self.oldest_frame().is_some() && self.progress.reported.is_some_and(|at| now - at < within)
     }
 
-    /// Whether a long packet may have held up a frame that was sent then, or its acknowledgement.
-    pub(super) fn has_advanced_since(&self, sent: Instant) -> bool {
-        self.progress.advanced > Some(sent)
+    /// The last progress that counts for a frame which has awaited its answer since then. The frame may be lost
+    /// while other packets advance, so their progress counts only for a while.
+    pub(super) fn last_progress(&self, since: Instant) -> Instant {
+        self.progress.advanced.map_or(since, |at| at.clamp(since, since + POSTPONED_MAX))
     }
 
-    /// When the time-out begins for a frame that would otherwise have waited for its answer since then.
-    /// The frame may be lost while other packets advance, so their progress counts only for a while.
-    pub(super) fn after_progress(&self, since: Instant) -> Instant {
-        self.progress.advanced.map_or(since, |at| at.clamp(since, since + POSTPONED_MAX))
+    /// When the progress of long packets no longer excuses such a frame.
+    ///
+    /// A full link drops datagrams, and its stream stalls until they are sent again. At 1 Mbit/s, such stalls
+    /// exceed the `timeout`. So a packet may also stall for half as long as it has advanced.
+    pub(super) fn stalls_at(&self, since: Instant, timeout: Duration) -> Instant {
+        let last = self.last_progress(since);
+        if last == since {
+            return since;
+        }
+        let round_trip = self.progress.round_trip.unwrap_or_default();
+        last + timeout.max(round_trip * 2).max((last - since) / 2)
     }
 
     /// Since when the link has carried its oldest frame with values, and the bytes of that frame.
@@ -82,7 +101,7 @@ impl Link {
 
     /// The pace of `bytes` that have been on their way since then, if they arrive now.
     pub(crate) fn pace_until(&self, now: Instant, (since, bytes): (Instant, usize)) -> Pace {
-        let round_trip = self.health.rtt.map_or(Duration::ZERO, Rtt::smoothed);
+        let round_trip = self.progress.round_trip.unwrap_or_default();
         Pace::of(bytes, (now - since).saturating_sub(self.progress.yielded + round_trip))
     }
 

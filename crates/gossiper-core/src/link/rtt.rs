@@ -25,10 +25,6 @@ impl Rtt {
         }
     }
 
-    pub(crate) fn smoothed(self) -> Duration {
-        self.smoothed
-    }
-
     /// The time after which an answer is overdue.
     pub(crate) fn timeout(self) -> Duration {
         self.smoothed + self.variation * 4
