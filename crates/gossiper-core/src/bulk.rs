@@ -14,6 +14,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem;
+use core::ops::Range;
 use core::time::Duration;
 
 use crate::node::Node;
@@ -38,8 +39,9 @@ const RELAYED_INTERVAL: Duration = Duration::from_millis(250);
 /// two values on a link.
 const ADVANCES_FOR: Duration = Duration::from_secs(1);
 
-/// After a neighbor has failed, values may be lost with it. For this long, the node asks for all that it lacks.
-const DOUBTS_FOR: Duration = Duration::from_secs(5);
+/// While a suspect has stayed silent for such a time, the node asks for all that it lacks, because values may be
+/// lost with that neighbor. Before, the suspect's link may only have stalled.
+const FAILED: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(6);
 
 /// How many of a link's large values the node considers at once, the oldest first.
 const VALUES_MAX: usize = 64;
@@ -58,6 +60,12 @@ pub(crate) struct Bulk {
 }
 
 impl Bulk {
+    /// Whether bulk data has lately advanced toward this node, apart from the packets of `besides`.
+    fn is_advancing(&self, now: Instant, besides: Option<NodeId>) -> bool {
+        let arriving = self.arriving.iter().filter(|&(&from, _)| Some(from) != besides);
+        arriving.map(|(_, &at)| at).chain(self.coming).any(|at| now - at < ADVANCES_FOR)
+    }
+
     pub(crate) fn forget(&mut self, peer: NodeId) {
         self.arriving.remove(&peer);
         self.waiting.remove(&peer);
@@ -80,6 +88,10 @@ impl Node {
         self.on_peer_input(now, from, outbox, |node| {
             if let Some(link) = node.links.get_mut(&from) {
                 link.on_arriving(now);
+                if link.is_busy() && len >= BULK_BYTES {
+                    // The peer's values wait here for its acknowledgement, which is behind its own packet.
+                    node.outbox.notify(from, Notice::Coming);
+                }
             }
             if len >= BULK_BYTES {
                 node.bulk.arriving.insert(from, now);
@@ -104,17 +116,19 @@ impl Node {
         });
     }
 
-    /// Whether large values are on their way to this node, so that asking for them would bring a second
-    /// copy. A host then sends a [`Notice::Waiting`] before each [digest](crate::Frame::streams).
-    ///
-    /// Packets from `asked`, the digest's receiver, don't count. That peer knows what it is sending, and it may be
-    /// answering an earlier digest.
+    /// Whether large values are on their way to this node, so that fetching them would bring a second copy.
     #[must_use]
-    pub fn awaits_bulk(&self, now: Instant, asked: Option<NodeId>) -> bool {
-        let arriving = self.bulk.arriving.iter().filter(|&(&from, _)| Some(from) != asked);
-        let mut progress = arriving.map(|(_, &at)| at).chain(self.bulk.coming);
-        let mut failures = self.links.values().filter_map(|link| link.silent_since());
-        progress.any(|at| now - at < ADVANCES_FOR) && failures.all(|at| now - at >= DOUBTS_FOR)
+    pub fn awaits_bulk(&self, now: Instant) -> bool {
+        self.bulk.is_advancing(now, None)
+    }
+
+    /// The notice that the host should send before a [digest](crate::Frame::streams) to this peer, if any.
+    #[must_use]
+    pub fn notice_before_digest(&self, now: Instant, to: NodeId) -> Option<Notice> {
+        let mut silences = self.links.values().filter_map(|link| Some(now - link.silent_since()?));
+        // The peer knows what it is sending itself, and it may be answering an earlier digest.
+        let is_waiting = self.bulk.is_advancing(now, Some(to));
+        (is_waiting && !silences.any(|time| FAILED.contains(&time))).then_some(Notice::Waiting)
     }
 
     /// Returns whether the peer whose digest has just arrived awaits large values.

@@ -16,7 +16,7 @@ use crate::{NodeId, RumorId};
 pub enum Notice {
     /// A long packet from the receiver is advancing here.
     Arriving,
-    /// A large value is advancing toward a node that will pass it on to the receiver.
+    /// A large value is advancing toward a node that will pass it on to the receiver, or waits there.
     Coming,
     /// The sender [awaits large values](crate::Node::awaits_bulk), so the answer to its next digest
     /// should leave out the recent ones.

@@ -55,12 +55,6 @@ impl Context {
         gossiper_core::Instant::START + (self.now.at - self.started)
     }
 
-    /// Whether the node should wait for the large messages that are on their way, instead of asking for them.
-    /// See [`gossiper_core::Node::awaits_bulk`].
-    pub(super) fn awaits_bulk(&self, asked: Option<NodeId>) -> bool {
-        self.core.awaits_bulk(self.core_now(), asked) && self.peers.relieve_slow_relays()
-    }
-
     /// Returns a number that no open query has.
     pub(super) fn next_query(&mut self) -> u64 {
         self.last_query += 1;

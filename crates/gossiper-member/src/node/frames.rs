@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 use std::{iter, mem};
 
-use gossiper_core::{Frame, NodeId, Notice, Payload, Rumor, RumorId, Summary};
+use gossiper_core::{Frame, NodeId, Payload, Rumor, RumorId, Summary};
 
 use super::context::Context;
 use crate::format::codec::HUGE;
@@ -154,8 +154,11 @@ impl Frames {
         // The peer paces its history by these requests, so none of it piles up before the disk.
         let waits = last_own.is_some_and(|place| !cx.log.is_stored(place))
             || asks_for_history && cx.batch.bytes() > 0;
-        if frame.streams.is_some() && cx.awaits_bulk(Some(to)) {
-            cx.send(to, Packet::Notice(Notice::Waiting));
+        if frame.streams.is_some()
+            && let Some(notice) = cx.core.notice_before_digest(cx.core_now(), to)
+            && cx.peers.relieve_slow_relays()
+        {
+            cx.send(to, Packet::Notice(notice));
         }
         let packet = Packet::Frame { frame, records };
         if waits {

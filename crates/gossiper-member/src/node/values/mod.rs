@@ -193,7 +193,20 @@ impl Values {
             }
         }
         self.server.tick(cx);
+        let nearest = self.offers.ahead(cx.now.at).min_by_key(|&it| cx.peers.is_far(cx.me, it));
+        if let Some(peer) = nearest.filter(|_| self.postpones_fetch(cx)) {
+            // Anti-entropy brings a lost message, and leaves out the large ones that may still be on their way.
+            cx.core.catch_up_with(peer, &mut cx.outbox);
+        }
         self.wake(cx);
+    }
+
+    /// Whether a new fetch would mostly bring what the tree is still bringing over a slow link.
+    fn postpones_fetch(&self, cx: &Context) -> bool {
+        cx.core.awaits_bulk(cx.core_now())
+            && self.fetcher.is_none()
+            && self.offers.may_wait(cx.now.at)
+            && cx.peers.relieve_slow_relays()
     }
 
     pub(super) fn on_seeds(&mut self, cx: &mut Context, seeds: Vec<Seed>) {
@@ -406,10 +419,7 @@ impl Values {
         let listed = self.status().members.max(cx.peers.len() + 1);
         self.locality.settle(cx, &self.offers, self.offers.comparison(now).members <= listed);
         let is_storing = cx.log.batches_shown() < self.batches_awaited;
-        let is_postponed = !is_storing
-            && self.fetcher.is_none()
-            && self.offers.may_wait(now)
-            && cx.awaits_bulk(None);
+        let is_postponed = !is_storing && self.postpones_fetch(cx);
         if !is_storing {
             self.choose_peer(cx, is_postponed);
         }

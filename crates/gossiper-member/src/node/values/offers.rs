@@ -13,6 +13,9 @@ use crate::node::context::Context;
 
 /// How long a change may take the usual way, after a connected peer has said that it has it.
 const GRACE: Duration = Duration::from_secs(2);
+/// How long a change may take while bulk data is on its way. By then, anti-entropy has had time to repair a lost one.
+/// That comes first, because a fetch brings all changes behind the gap again.
+const FETCH_POSTPONED_MAX: Duration = POSTPONED_MAX.saturating_mul(2);
 /// How many streams a node lists per tick in offers that no peer has asked for, and the least that an offer
 /// counts for. That is about 5 kB per second, and at most four offers. Each node hears about as many.
 const STREAMS_PER_TICK: usize = 256;
@@ -174,7 +177,7 @@ impl Offers {
                 told.leads.push(Lead {
                     coverage,
                     due: now + GRACE,
-                    fetched_by: now + POSTPONED_MAX,
+                    fetched_by: now + FETCH_POSTPONED_MAX,
                 });
             }
             Knowledge::Asked(_) | Knowledge::Unavailable => {}
