@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use gossiper_core::{
-    Acked, Config, Frame, Input, Instant, Message, NodeId, Output, Payload, Rumor, StreamDigest,
+    Acked, Config, Frame, Input, Instant, Message, NodeId, Notice, Output, Payload, Rumor, RumorId,
+    StreamDigest,
 };
 
 use crate::support::bench::{Bench, agreeing_answer, framed, payload, rumor};
@@ -134,6 +135,29 @@ impl Dialogue {
         self.record(outputs);
     }
 
+    /// The host reports that a packet of `len` bytes from a peer has advanced.
+    pub(crate) fn report_arriving(&mut self, from: u64, len: usize) {
+        let outputs =
+            self.bench.call(|node, now, outbox| node.on_arriving(now, NodeId(from), len, outbox));
+        self.record(outputs);
+        self.wait(0);
+    }
+
+    pub(crate) fn receive_notice(&mut self, from: u64, notice: Notice) {
+        let outputs =
+            self.bench.call(|node, now, outbox| node.on_notice(now, NodeId(from), notice, outbox));
+        self.record(outputs);
+        self.wait(0);
+    }
+
+    /// Time passes, and these peers report every 100 ms that a packet from the node is advancing.
+    pub(crate) fn wait_sending_to(&mut self, ms: u64, peers: &[u64]) {
+        for _ in 0..ms / 100 {
+            self.wait(100);
+            peers.iter().for_each(|&peer| self.receive_notice(peer, Notice::Arriving));
+        }
+    }
+
     /// A frame's receiver acknowledges all frames up to that one, and claims to hold the same as the node.
     pub(crate) fn acknowledge(&mut self, sent: &Sent) {
         self.receive(sent.to, agreeing_answer(&sent.frame));
@@ -176,6 +200,11 @@ pub(crate) fn unpaced() -> Config {
     Config { pace: Duration::ZERO, ..only_links() }
 }
 
+/// Like [`unpaced`], for a host that keeps the payloads.
+pub(crate) fn keeping() -> Config {
+    Config { only_frames: true, ..unpaced() }
+}
+
 /// A peer's frame on a link that needs no acknowledgement.
 pub(crate) fn sign_of_life() -> Frame {
     Frame { incarnation: 9, number: 1, floor: 2, ..Frame::default() }
@@ -185,6 +214,18 @@ pub(crate) fn sign_of_life() -> Frame {
 pub(crate) fn push(number: u64) -> Frame {
     let rumors: Vec<Rumor> = vec![rumor(1, number, 1, &format!("pushed {number}"))];
     Frame { number, floor: 1, rumors, ..sign_of_life() }
+}
+
+/// A rumor of its origin's first start.
+pub(crate) fn id(origin: u64, sequence: u64) -> RumorId {
+    RumorId { origin: NodeId(origin), incarnation: 1, sequence }
+}
+
+/// A peer's frame on a link, with kept payloads of this size. Its number is the first rumor's sequence number.
+pub(crate) fn push_kept(ids: &[RumorId], size: usize) -> Frame {
+    let rumors =
+        ids.iter().map(|&id| Rumor { id: Some(id), hops: 0, payload: Payload::kept(size) });
+    Frame { number: ids[0].sequence, floor: 1, rumors: rumors.collect(), ..sign_of_life() }
 }
 
 /// Acknowledges these frames, and no others.

@@ -32,7 +32,7 @@ fn number() -> impl Strategy<Value = u64> {
     prop_oneof![6 => 0_u64..12, 1 => Just(u64::MAX), 1 => Just(u64::from(u32::MAX)), 1 => any::<u64>()]
 }
 
-fn rumor_id() -> impl Strategy<Value = RumorId> {
+pub(crate) fn rumor_id() -> impl Strategy<Value = RumorId> {
     (0..MEMBERS + 1, 0_u64..3, number()).prop_map(|(origin, incarnation, sequence)| RumorId {
         origin: NodeId(origin),
         incarnation,

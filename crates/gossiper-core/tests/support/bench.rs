@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use gossiper_core::{
-    Acked, Config, DIALECT, Frame, Input, Instant, Message, MessageId, Node, NodeId, Outbox,
-    Output, Payload, Rumor, RumorId, Topology,
+    Acked, Config, DIALECT, Frame, Input, Instant, Message, MessageId, Node, NodeId, Notice,
+    Outbox, Output, Payload, Rumor, RumorId, Topology,
 };
 
 use super::guard::{Guard, check_at_the_end};
@@ -52,10 +52,23 @@ impl Bench {
     }
 
     pub(crate) fn give(&mut self, input: Input) -> Vec<Output> {
-        self.node.handle(self.now, input, &mut self.outbox);
+        self.call(|node, now, outbox| node.handle(now, input, outbox))
+    }
+
+    /// Calls a method of the node that takes the time and an outbox.
+    pub(crate) fn call(
+        &mut self,
+        call: impl FnOnce(&mut Node, Instant, &mut Outbox),
+    ) -> Vec<Output> {
+        call(&mut self.node, self.now, &mut self.outbox);
         let outputs = Vec::from_iter(self.outbox.drain());
         self.guard.on_input(&self.node, self.now, &outputs);
         outputs
+    }
+
+    /// Takes the notices since the last call, each with its receiver.
+    pub(crate) fn take_notices(&mut self) -> Vec<(u64, Notice)> {
+        self.outbox.drain_notices().map(|(to, notice)| (to.0, notice)).collect()
     }
 
     /// Something happens so many milliseconds later.

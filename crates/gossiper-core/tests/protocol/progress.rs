@@ -1,0 +1,145 @@
+//! While a long packet advances on a link, no acknowledgement is overdue there.
+
+use gossiper_core::{NodeId, Notice, POSTPONED_MAX};
+
+use crate::dialogue::{Dialogue, Sent, keeping, times};
+use crate::trees::SMALL;
+
+/// The smallest packet that counts as bulk data.
+pub(crate) const BULK: usize = 40 << 10;
+pub(crate) const MEGABYTE: usize = 1_000_000;
+
+/// A hub that has just sent a value to its only neighbor, node 1.
+fn sending(size: usize) -> Dialogue {
+    let mut hub = Dialogue::in_star(0, 2, keeping());
+    hub.add_kept(1, size);
+    hub.take_one();
+    hub
+}
+
+/// Returns how many milliseconds pass from now until the node gives up on a silent neighbor.
+fn time_to_bypass(node: &mut Dialogue) -> u64 {
+    let start = node.now();
+    assert_eq!(node.failures, []);
+    node.wait(20_000);
+    node.failures[0].0 - start
+}
+
+#[test]
+fn a_frozen_neighbor_is_bypassed_as_quickly_while_packets_advance_on_other_links() {
+    let failures = |has_progress: bool| {
+        let mut hub = Dialogue::in_star(0, 3, keeping());
+        hub.add_kept(1, SMALL);
+        let sent = hub.take();
+        hub.acknowledge(&sent[1]);
+        for _ in 0..10 {
+            hub.wait(100);
+            if has_progress {
+                hub.report_arriving(2, MEGABYTE);
+                hub.receive_notice(2, Notice::Arriving);
+                hub.receive_notice(2, Notice::Coming);
+            }
+        }
+        hub.failures.clone()
+    };
+    assert_eq!([false, true].map(failures), [[(1_500, 1)]; 2]);
+}
+
+#[test]
+fn a_neighbor_that_freezes_during_a_long_packet_is_bypassed_one_time_out_later() {
+    let mut hub = sending(MEGABYTE);
+    hub.wait_sending_to(800, &[1]);
+    assert_eq!(time_to_bypass(&mut hub), 500);
+    assert_eq!(times(&hub.take_if(Sent::has_rumors)), [0_u64; 0], "progress is no answer");
+}
+
+#[test]
+fn progress_before_a_frame_does_not_extend_its_time_out() {
+    let mut hub = Dialogue::in_star(0, 2, keeping());
+    hub.wait_sending_to(5_000, &[1]);
+    hub.add_kept(1, MEGABYTE);
+    assert_eq!(time_to_bypass(&mut hub), 500);
+}
+
+#[test]
+fn a_value_that_advances_for_many_time_outs_is_sent_once() {
+    let mut hub = sending(MEGABYTE);
+    hub.wait_sending_to(8_000, &[1]);
+    hub.expect_silence_for(0);
+    assert_eq!((hub.failures.len(), hub.awaited()), (0, 1));
+}
+
+#[test]
+fn an_acknowledgement_may_wait_behind_a_long_packet_from_the_neighbor() {
+    let mut hub = sending(SMALL);
+    for _ in 0..80 {
+        hub.expect_silence_for(100);
+        hub.report_arriving(1, MEGABYTE);
+    }
+    assert_eq!((hub.failures.len(), hub.awaited()), (0, 1));
+}
+
+#[test]
+fn a_packet_may_stall_for_half_as_long_as_it_has_advanced() {
+    let mut hub = sending(MEGABYTE);
+    hub.wait_sending_to(6_000, &[1]);
+    assert_eq!(time_to_bypass(&mut hub), 3_000);
+}
+
+#[test]
+fn a_packet_may_stall_for_two_of_the_shortest_round_trips() {
+    let mut hub = Dialogue::in_star(0, 2, keeping());
+    for round_trip in [450, 400, 450] {
+        hub.add_kept(1, SMALL);
+        hub.wait(round_trip);
+        let sent = hub.take_one();
+        hub.acknowledge(&sent);
+    }
+    hub.add_kept(1, MEGABYTE);
+    hub.wait_sending_to(1_000, &[1]);
+    assert_eq!(time_to_bypass(&mut hub), 800);
+}
+
+#[test]
+fn steady_progress_postpones_the_retry_of_a_lost_frame_only_for_a_bounded_time() {
+    let mut hub = sending(SMALL);
+    let (start, bound) = (hub.now(), POSTPONED_MAX.as_millis() as u64);
+    while hub.now() - start < 2 * bound {
+        hub.wait(250);
+        hub.report_arriving(1, MEGABYTE);
+    }
+    let retries = times(&hub.take_if(Sent::has_rumors));
+    assert!((bound..=bound * 3 / 2).contains(&(retries[0] - start)), "{retries:?}");
+}
+
+#[test]
+fn the_sender_of_a_long_packet_hears_of_its_progress_even_without_a_link() {
+    let mut leaf = Dialogue::in_star(1, 3, keeping());
+    leaf.report_arriving(0, SMALL);
+    leaf.report_arriving(2, MEGABYTE);
+    assert_eq!(leaf.bench.take_notices(), [(0, Notice::Arriving), (2, Notice::Arriving)]);
+}
+
+#[test]
+fn a_notice_waits_in_the_outbox_like_an_output() {
+    let mut leaf = Dialogue::in_star(1, 3, keeping());
+    leaf.bench.call(|node, now, outbox| {
+        node.on_arriving(now, NodeId(0), SMALL, outbox);
+        assert!(!outbox.is_empty());
+        assert_eq!((outbox.drain().count(), outbox.drain_notices().count()), (0, 1));
+        assert!(outbox.is_empty());
+    });
+    assert_eq!(leaf.bench.node.next_wakeup(), Some(leaf.bench.now));
+}
+
+#[test]
+fn a_neighbor_hears_that_its_values_wait_for_an_acknowledgement_behind_its_own_bulk_data() {
+    // The first megabyte fills the link, so only a second one waits.
+    for (values, len, is_told) in [(2, BULK, true), (2, BULK - 1, false), (1, BULK, false)] {
+        let mut hub = Dialogue::in_star(0, 2, keeping());
+        hub.add_kept(values, MEGABYTE);
+        hub.report_arriving(1, len);
+        let notices = hub.bench.take_notices();
+        assert_eq!(notices.contains(&(1, Notice::Coming)), is_told, "{values} values, {len} bytes");
+    }
+}
