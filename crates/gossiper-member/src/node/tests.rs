@@ -24,6 +24,7 @@ mod order;
 mod parting;
 mod recall;
 mod removals;
+mod shortcuts;
 mod syncs;
 mod writes;
 mod zones;

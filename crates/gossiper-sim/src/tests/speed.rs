@@ -171,7 +171,6 @@ fn steady_bulk_data_postpones_a_repair_only_briefly() {
 }
 
 #[test]
-#[ignore = "the protocol still breaks this bound"]
 fn steady_large_values_postpone_a_repair_only_briefly() {
     assert_within_bounds("fetch-of-values-postpones-a-repair");
 }

@@ -14,6 +14,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 pub(crate) const GOSSIPERD: &str = env!("CARGO_BIN_EXE_gossiperd");
+const FREE_PORTS: [&str; 4] = ["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
 
 /// The API's token for nodes that run with the token file of their [`Cluster`].
 pub(crate) const TOKEN: &str = "open-sesame";
@@ -66,8 +67,7 @@ impl Cluster {
     }
 
     pub(crate) fn node_of(&self, program: &str, name: &str, arguments: &[&str]) -> Node {
-        let free = ["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
-        self.node_with(&[program], name, &[&free, arguments].concat())
+        self.node_with(&[program], name, &[&FREE_PORTS, arguments].concat())
     }
 
     /// Starts a node without a data folder.
@@ -104,11 +104,21 @@ impl Cluster {
 
     /// The same, with another version of the daemon.
     pub(crate) fn nodes_of(&self, program: &str, count: u8, arguments: &[&str]) -> Vec<Node> {
-        let mut nodes = vec![self.node_of(program, "a", arguments)];
+        self.nodes_with(&[program], count, arguments)
+    }
+
+    /// The same for a test of the tree, which direct copies would hide.
+    pub(crate) fn without_copies(&self, count: u8) -> Vec<Node> {
+        self.nodes_with(&["env", "GOSSIPER_TEST_WITHOUT_COPIES=1", GOSSIPERD], count, &[])
+    }
+
+    fn nodes_with(&self, program: &[&str], count: u8, arguments: &[&str]) -> Vec<Node> {
+        let arguments = &[&FREE_PORTS, arguments].concat()[..];
+        let mut nodes = vec![self.node_with(program, "a", arguments)];
         for letter in (b'b'..).take(usize::from(count) - 1) {
             let join = ["--join", &nodes[0].address];
             let name = char::from(letter).to_string();
-            nodes.push(self.node_of(program, &name, &[&join, arguments].concat()));
+            nodes.push(self.node_with(program, &name, &[&join, arguments].concat()));
         }
         nodes.iter().for_each(|node| node.api.wait_for_members(nodes.len()));
         nodes

@@ -1,6 +1,7 @@
 //! The way of a message, and the state of the cluster.
 
-use std::time::Instant;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -26,7 +27,7 @@ fn publish(api: &Api, payload: &str) -> String {
 #[test]
 fn a_message_takes_the_tree_bypasses_a_dead_node_and_reaches_it_later() {
     let cluster = Cluster::new();
-    let mut nodes = cluster.nodes(3, &[]);
+    let mut nodes = cluster.without_copies(3);
     let api = &nodes[2].api.clone();
     // A large message has a tree of its own.
     for size in [1, 2_000] {
@@ -50,6 +51,24 @@ fn a_message_takes_the_tree_bypasses_a_dead_node_and_reaches_it_later() {
         nodes[0].start();
         let way = members(api, &path, &["arrived"; 3]);
         way[0]["via"] == "catch_up" && way[1]["via"] == "direct"
+    });
+}
+
+/// The tree can overtake any single copy, so this test tries, too.
+#[test]
+fn a_lone_message_reaches_a_member_as_a_direct_copy() {
+    let cluster = Cluster::new();
+    let nodes = cluster.nodes(3, &[]);
+    let api = &nodes[2].api;
+    wait_until("a copy arrives", || {
+        // A faster series of messages would count as load.
+        thread::sleep(Duration::from_millis(200));
+        let at_b = &members(api, &publish(api, "x"), &["arrived"; 3])[1];
+        if at_b["copy"] == true {
+            assert_eq!((&at_b["via"], &at_b["from"]), (&"tree".into(), &"c".into()));
+            assert_eq!(at_b["hops"], 1);
+        }
+        at_b["copy"] == true
     });
 }
 

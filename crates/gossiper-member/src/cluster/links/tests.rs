@@ -155,9 +155,10 @@ fn nodes_that_know_one_address_each_find_all_others() {
     assert_eq!([a, b, c].map(|node| cluster.connected(node)), [[2, 3], [1, 3], [1, 2]]);
     let records = |node: usize| cluster.nodes[node].members.records().collect::<Vec<_>>();
     assert_eq!([records(a), records(b)], [records(b), records(c)]);
-    use Event::{Known, Up};
+    use Event::{Known, TakesShortcuts, Up};
     let events = cluster.nodes[a].events();
-    assert_eq!(events, [Known(NodeId(2)), Up(NodeId(2)), Known(NodeId(3)), Up(NodeId(3))]);
+    let joined = |peer| [Known(peer), Up(peer), TakesShortcuts(peer)];
+    assert_eq!(events, [NodeId(2), NodeId(3)].map(joined).concat());
 }
 
 #[test]
@@ -203,7 +204,10 @@ fn a_restarted_node_replaces_its_old_connection() {
     // The old one can't come back.
     cluster.connect(new, a).unwrap();
     assert_eq!(cluster.connect(old, a), Err(Reason::Replaced));
-    assert_eq!(cluster.nodes[a].events(), [Event::Down(NodeId(2)), Event::Up(NodeId(2))]);
+    assert_eq!(
+        cluster.nodes[a].events(),
+        [Event::Down, Event::Up, Event::TakesShortcuts].map(|event| event(NodeId(2)))
+    );
 }
 
 #[test]
@@ -256,7 +260,10 @@ fn a_new_connection_refutes_a_removal() {
     let mut cluster = hearsay(Member { has_left: true, ..member("n1", 1) });
     let restarted = cluster.start("n1", 1, 2, &[]);
     cluster.connect(restarted, 0).unwrap();
-    assert_eq!(cluster.nodes[0].events(), [Event::Down(NodeId(1)), Event::Up(NodeId(1))]);
+    assert_eq!(
+        cluster.nodes[0].events(),
+        [Event::Down, Event::Up, Event::TakesShortcuts].map(|event| event(NodeId(1)))
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-use gossiper_core::Summary;
+use gossiper_core::{Notice, Summary};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -165,6 +165,13 @@ fn packet() -> impl Strategy<Value = Packet> {
             Packet::Recalled { query, keys: keys.into_iter().map(aged).collect(), rest }
         }),
         1 => any::<bool>().prop_map(Packet::Need),
+        1 => vec((name(), (1..300_usize).prop_map(record)), 0..4).prop_map(Packet::Copies),
+        1 => (any::<[u64; 2]>(), vec(name(), 0..3), 0..5_usize).prop_map(|([to, micros], rumors, kind)| {
+            let (to, pace) = (NodeId(to), Duration::from_micros(micros));
+            let slow = Notice::Slow { to, rumors: rumors.clone(), pace };
+            let all = [Notice::Arriving, Notice::Coming, Notice::Waiting, slow, Notice::Served { to, rumors }];
+            Packet::Notice(all[kind].clone())
+        }),
         1 => (any::<(u64, u64)>(), name()).prop_map(|(number, id)| {
             Packet::Flood { origin: id.origin, number, question: Box::new(Packet::Ask { query: 1, id }) }
         }),

@@ -1,0 +1,159 @@
+//! Direct copies, and the wait for bulk data. Node 0 is the hub.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use gossiper_core::POSTPONED_MAX;
+use tokio::sync::oneshot;
+
+use super::cluster::Cluster;
+use crate::cluster::links::Event;
+use crate::format::packet::Packet;
+use crate::format::record::Record;
+use crate::format::survey::Via;
+use crate::format::values::Exchange;
+use crate::node::{Currency, Input, Output};
+
+/// A mesh of three nodes. Those in `older` run a release without shortcuts.
+fn mesh(older: &[usize]) -> Cluster {
+    let mut cluster = Cluster::new(3);
+    for (one, other) in [(0, 1), (0, 2), (1, 2)] {
+        cluster.connect(one, other);
+        if !older.contains(&one) && !older.contains(&other) {
+            cluster.tell(one, other, Event::TakesShortcuts);
+        }
+    }
+    cluster.run_for(Duration::from_secs(10));
+    cluster
+}
+
+fn has_rumors(packet: &Packet) -> bool {
+    matches!(packet, Packet::Frame { frame, .. } if !frame.rumors.is_empty())
+}
+
+/// From now on, the packets of one kind are counted, and those of another are lost.
+fn count(
+    cluster: &mut Cluster,
+    is_counted: fn(&Packet) -> bool,
+    is_lost: fn(&Packet) -> bool,
+) -> Rc<Cell<usize>> {
+    let count = Rc::new(Cell::new(0));
+    let counted = count.clone();
+    cluster.loses = Box::new(move |packet| {
+        counted.set(counted.get() + usize::from(is_counted(packet)));
+        is_lost(packet)
+    });
+    count
+}
+
+fn count_copies(cluster: &mut Cluster) -> Rc<Cell<usize>> {
+    count(cluster, |packet| matches!(packet, Packet::Copies(_)), |_| false)
+}
+
+#[test]
+fn a_copy_overtakes_the_tree_and_its_trace_shows_no_repair() {
+    let mut cluster = mesh(&[]);
+    cluster.loses = Box::new(has_rumors);
+    cluster.set(1, "flag", "on");
+    cluster.run_for(Duration::from_millis(50));
+    assert_eq!([0, 2].map(|at| cluster.get(at, "flags", "flag")), [None, Some("on".into())]);
+    let node = &cluster.hosts[2].node;
+    let step = node.traces.step(node.cx.core.rumor_id(0).unwrap(), cluster.now.at).unwrap();
+    assert_eq!((step.via, step.from, step.hops), (Via::Tree, cluster.number(1), 1));
+    assert!(step.is_copy && node.stats().gossip_deliveries == 0);
+}
+
+#[test]
+fn a_copy_leaves_only_when_its_message_is_stored() {
+    let mut cluster = mesh(&[]);
+    let (now, node) = (cluster.now, &mut cluster.hosts[1].node);
+    let record = Record::new("t", now.wall().0 as u64, b"x");
+    node.handle(Input::Publish { record, publisher: oneshot::channel().0 }, now);
+    let batch = node.submit(now.at);
+    assert!(!node.outputs().any(|it| matches!(it, Output::Send { packet: Packet::Copies(_), .. })));
+    assert!(matches!(batch.packets[..], [(_, Packet::Copies(_))]));
+}
+
+#[test]
+fn an_older_peer_gets_no_copy() {
+    let mut cluster = mesh(&[2]);
+    let copies = count_copies(&mut cluster);
+    cluster.set(1, "flag", "on");
+    cluster.run_until(|cluster| cluster.get(2, "flags", "flag").is_some());
+    assert_eq!(copies.get(), 0);
+}
+
+#[test]
+fn copies_end_under_the_load_of_any_publisher_and_begin_again_after_it() {
+    for busy in 0..3 {
+        let mut cluster = mesh(&[]);
+        (0..50).for_each(|number| cluster.set(busy, "load", &number.to_string()));
+        let copies = count_copies(&mut cluster);
+        cluster.set(1, "flag", "on");
+        assert_eq!(copies.get(), 0, "node {busy} was busy");
+        cluster.run_for(Duration::from_secs(3));
+        cluster.set(1, "flag", "off");
+        assert_eq!(copies.get(), 1);
+    }
+}
+
+#[test]
+fn a_large_batch_gets_no_copies() {
+    let mut cluster = mesh(&[]);
+    let copies = count_copies(&mut cluster);
+    let records = vec![Record::new("t", cluster.now.wall().0 as u64, b"x"); 100];
+    let (received, publisher) = (cluster.now.at, oneshot::channel().0);
+    cluster.pass(1, Input::PublishAll { records, received, publisher });
+    cluster.run_until(|cluster| cluster.history(2, "t").len() == 100);
+    assert_eq!(copies.get(), 0);
+}
+
+#[test]
+fn a_full_reorder_buffer_refuses_a_copy() {
+    let mut cluster = mesh(&[]);
+    cluster.hosts[2].log.limit_hidden(2, usize::MAX);
+    cluster.loses = Box::new(|_| true);
+    cluster.set(1, "flag", "lost");
+    cluster.loses = Box::new(has_rumors);
+    (0..10).for_each(|number| cluster.set(1, "flag", &number.to_string()));
+    let arrived = cluster.hosts[2].node.cx.core.payload_count();
+    assert!((2..5).contains(&arrived), "{arrived}");
+    cluster.loses = Box::new(|_| false);
+    cluster.run_until(|cluster| cluster.history(2, "flags") == cluster.history(1, "flags"));
+}
+
+/// Node 2 lacks a change that no frame brings, while a long packet keeps arriving. Returns how long its fetch waits.
+fn time_until_fetch(older: &[usize]) -> Duration {
+    let mut cluster = mesh(older);
+    let is_fetch = |packet: &Packet| matches!(packet, Packet::Values(Exchange::Fetch(_)));
+    let fetches = count(
+        &mut cluster,
+        is_fetch,
+        |it| matches!(it, Packet::Frame { frame, .. } if frame.rumors.iter().any(|it| it.payload.size() > 1_000)),
+    );
+    cluster.set(1, "file", &"x".repeat(2_000));
+    let mut was_behind = false;
+    let time = cluster.run_until(|cluster| {
+        for at in [0, 2] {
+            cluster.pass(at, Input::Arriving { from: cluster.number(1), len: 1 << 20 });
+        }
+        was_behind |= cluster.status(2).currency == Currency::CatchingUp;
+        fetches.get() > 0
+    });
+    cluster.run_until(|cluster| cluster.get(2, "flags", "file").is_some());
+    assert!(was_behind || !older.is_empty(), "the status must not wait with the fetch");
+    time
+}
+
+#[test]
+fn bulk_data_postpones_a_fetch_for_less_time_than_later_messages_wait() {
+    let time = time_until_fetch(&[]);
+    assert!((POSTPONED_MAX..Duration::from_secs(45)).contains(&time), "{time:?}");
+}
+
+/// No node would relieve an older relay that sends slowly.
+#[test]
+fn beside_an_older_member_no_fetch_waits() {
+    assert!(time_until_fetch(&[0]) < Duration::from_secs(5));
+}
