@@ -155,7 +155,8 @@ impl Node {
         }
         let has_news = !new.is_empty() || has_recalled;
         if self.relief.end_arrival(from) && is_on_link {
-            new.drain(..).for_each(|value| self.relief.hold(self.now, value, from));
+            let large = Vec::from_iter(new.extract_if(.., |value| self.own_tree(*value).is_some()));
+            large.into_iter().for_each(|value| self.relief.hold(self.now, value, from));
         }
         new.append(&mut copied);
         self.pass_on(from, &new, frame.is_history());

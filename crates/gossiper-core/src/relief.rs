@@ -3,7 +3,7 @@
 //! Each member relays large values in turn, so one slow member would delay all others.
 //!
 //! - If the relay *receives* slowly, its sender sees that, and serves the children. It tells the relay
-//!   ([`Notice::Served`]), so no node gets a second copy.
+//!   ([`Notice::Served`]), which then leaves those children out.
 //! - If the relay *sends* slowly, it tells the value's origin ([`Notice::Slow`]), which serves the waiting child.
 //!
 //! A link isn't slow in itself, but only beside a faster one. If all links have 10 Mbit/s, the tree is the
@@ -26,7 +26,7 @@ const FASTER_THAN_RECEIVER: u32 = 2;
 const FASTER_THAN_SENDER: u32 = 4;
 
 /// A relay waits this long before it forwards a value that has arrived slowly. A [`Notice::Served`] travels
-/// behind that value, usually in the same datagram.
+/// behind the frames in flight, usually in the last one's datagram.
 const HELD_FOR: Duration = Duration::from_millis(10);
 
 /// How many deliveries a node remembers. A forgotten one costs a second copy.
@@ -172,13 +172,14 @@ impl Node {
 
     /// The best pace that a link's oldest frame can still reach, once that frame has taken a whole time-out.
     fn present_pace(&self, link: &Link) -> Option<Pace> {
-        let frame @ (since, _) = link.oldest_frame()?;
-        (self.now - since >= self.config.ack_timeout).then(|| link.pace_until(self.now, frame))
+        let frame = link.oldest_frame()?;
+        let is_late = self.now - frame.sent >= self.config.ack_timeout;
+        is_late.then(|| link.pace_until(self.now, frame.since, frame.bytes))
     }
 
     /// A link's last pace, if its oldest frame will take a whole time-out at that pace.
     fn expected_pace(&self, link: &Link) -> Option<Pace> {
-        let (_, bytes) = link.oldest_frame()?;
+        let bytes = link.oldest_frame()?.bytes;
         link.last_pace().filter(|pace| pace.time_for(bytes) >= self.config.ack_timeout)
     }
 

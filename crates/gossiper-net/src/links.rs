@@ -227,6 +227,10 @@ impl Links {
     pub(crate) fn send(&self, to: NodeId, mut packet: Packet) -> bool {
         let state = self.state();
         let Some(wire) = state.wire(to) else { return false };
+        // An older release may have replaced the peer while the copies waited for the disk.
+        if matches!(packet, Packet::Copies(_)) && !state.links.takes_shortcuts(to) {
+            return false;
+        }
         if wire.format == 0 {
             shorten_digest(&mut packet);
         }

@@ -20,7 +20,7 @@ pub(crate) use self::due::{Due, Rates, Surroundings};
 use self::flow::Flow;
 use self::plain::Plain;
 pub(crate) use self::progress::Pace;
-use self::progress::Progress;
+use self::progress::{Oldest, Progress};
 pub(crate) use self::rtt::Rtt;
 use self::window::{BEYOND_MAX, Window};
 use crate::store::ValueIx;
@@ -329,7 +329,7 @@ impl Link {
             && let Some((newest, held)) = self.on_acked(acked, rates)
         {
             let sample = (now - newest).saturating_sub(acked.delay);
-            if let Some((since, _)) = oldest {
+            if let Some(Oldest { since, .. }) = oldest {
                 self.on_carried(now, since + acked.delay, bytes_before - self.bytes_in_flight());
             }
             self.progress.on_round_trip(newest, sample);

@@ -10,6 +10,9 @@ use super::Link;
 use crate::Instant;
 use crate::bulk::{BULK_BYTES, POSTPONED_MAX};
 
+/// QUIC sends a lost datagram again within about a second. Its arrival and the next report take a little longer.
+const STALL_MAX: Duration = Duration::from_millis(1_500);
+
 /// How long one copy of a megabyte takes, apart from the round trip.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Pace(pub(crate) Duration);
@@ -22,6 +25,15 @@ impl Pace {
     pub(crate) fn time_for(self, bytes: usize) -> Duration {
         self.0.mul_f64(bytes as f64 / 1e6)
     }
+}
+
+/// The frame that a link is carrying.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Oldest {
+    pub(crate) sent: Instant,
+    /// When an empty frame in its place would have been acknowledged. The time from then on is due to its bytes.
+    pub(crate) since: Instant,
+    pub(crate) bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -56,7 +68,7 @@ impl Link {
 
     /// A long packet to the neighbor has advanced. So have packets on `others` further links of this node.
     pub(crate) fn on_leaving(&mut self, now: Instant, others: u32) {
-        if let Some((since, _)) = self.oldest_frame() {
+        if let Some(Oldest { since, .. }) = self.oldest_frame() {
             let time = now - since.max(self.progress.reported.unwrap_or(since));
             self.progress.yielded += time / (others + 1) * others;
         }
@@ -78,20 +90,22 @@ impl Link {
     /// When the progress of long packets no longer excuses such a frame.
     ///
     /// A full link drops datagrams, and its stream stalls until they are sent again. At 1 Mbit/s, such stalls
-    /// exceed the `timeout`. So a packet may also stall for half as long as it has advanced.
+    /// exceed the `timeout`. So a packet may also stall for half as long as it has advanced, up to [`STALL_MAX`].
     pub(super) fn stalls_at(&self, since: Instant, timeout: Duration) -> Instant {
         let last = self.last_progress(since);
         if last == since {
             return since;
         }
         let round_trip = self.progress.round_trip.unwrap_or_default();
-        last + timeout.max(round_trip * 2).max((last - since) / 2)
+        last + timeout.max(round_trip * 2).max(((last - since) / 2).min(STALL_MAX))
     }
 
-    /// Since when the link has carried its oldest frame with values, and the bytes of that frame.
-    pub(crate) fn oldest_frame(&self) -> Option<(Instant, usize)> {
-        let oldest = self.out.in_flight.iter().find(|sent| sent.bytes > 0)?;
-        Some((oldest.at.max(self.health.answered.unwrap_or_default()), oldest.bytes))
+    /// The oldest frame in flight that has values.
+    pub(crate) fn oldest_frame(&self) -> Option<Oldest> {
+        let sent = self.out.in_flight.iter().find(|sent| sent.bytes > 0)?;
+        let earliest = sent.at + self.progress.round_trip.unwrap_or_default();
+        let since = earliest.max(self.health.answered.unwrap_or_default());
+        Some(Oldest { sent: sent.at, since, bytes: sent.bytes })
     }
 
     /// The pace at which the link has last carried bulk data.
@@ -100,15 +114,14 @@ impl Link {
     }
 
     /// The pace of `bytes` that have been on their way since then, if they arrive now.
-    pub(crate) fn pace_until(&self, now: Instant, (since, bytes): (Instant, usize)) -> Pace {
-        let round_trip = self.progress.round_trip.unwrap_or_default();
-        Pace::of(bytes, (now - since).saturating_sub(self.progress.yielded + round_trip))
+    pub(crate) fn pace_until(&self, now: Instant, since: Instant, bytes: usize) -> Pace {
+        Pace::of(bytes, (now - since).saturating_sub(self.progress.yielded))
     }
 
     /// Measures the pace when the neighbor acknowledges `bytes` that have been on their way since then.
     pub(super) fn on_carried(&mut self, now: Instant, since: Instant, bytes: usize) {
         if bytes >= BULK_BYTES {
-            self.progress.pace = Some(self.pace_until(now, (since, bytes)));
+            self.progress.pace = Some(self.pace_until(now, since, bytes));
         }
         self.progress.yielded = Duration::ZERO;
     }

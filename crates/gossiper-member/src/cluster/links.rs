@@ -540,6 +540,13 @@ impl Links {
             || self.links.get(&member).is_some_and(|link| link.format >= format)
     }
 
+    /// Whether the present connection to a peer may carry [direct copies](crate::format::packet::Packet::Copies).
+    /// An older peer would skip them, and then misread the packets that refer to their streams.
+    #[must_use]
+    pub fn takes_shortcuts(&self, peer: NodeId) -> bool {
+        self.links.get(&peer).is_some_and(|link| link.takes_shortcuts)
+    }
+
     /// The cluster has a message in this format. Members that can't read it would show something
     /// wrong to their applications, so from now on, they are refused. Returns whether that is new.
     pub fn require(&mut self, format: u64, now: Instant) -> bool {

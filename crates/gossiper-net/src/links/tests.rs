@@ -426,6 +426,7 @@ async fn a_member_of_the_first_release_gets_short_digests() {
     let mut a = start("a", 1, 1).await;
     let (_endpoint, connection, _stream) = greet(&a, secret().key_for("old"), "old").await;
     a.expect(["known 9", "up 9"]).await;
+    assert!(!a.links.send(NodeId(9), Packet::Copies(Vec::new())));
     let beyond = (1..=1_000).map(|number| (number * 2, number * 2)).collect();
     let digest = StreamDigest { origin: NodeId(1), incarnation: 1, upto: 0, beyond };
     let frame = Frame { streams: Some(vec![digest]), ..Frame::default() };
