@@ -7,7 +7,7 @@
 //!    ([`Notice::Arriving`]). At both ends, no acknowledgement is overdue while the packet advances.
 //! 2. The sender tells the nodes behind the receiver that their value is on its way ([`Notice::Coming`]).
 //! 3. A node that awaits bulk data says so before its digests ([`Notice::Waiting`]). The answers then leave
-//!    out large values for up to [`POSTPONED_MAX`]. Small values are repaired as always.
+//!    out recent values of [`BULK_BYTES`] or more, for up to [`POSTPONED_MAX`]. Smaller values are repaired as always.
 //!
 //! A slow relay would now hold up the nodes behind it, because no repair overtakes it. `relief.rs` prevents that.
 
@@ -25,22 +25,23 @@ use crate::{Instant, NodeId, Notice, Outbox};
 /// time needs no report, so fast links rarely cause any.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long the progress of other packets postpones the repair of a value at most. A host that delivers
-/// each origin's values in order must wait longer than this for a missing one.
+/// How long the progress of other packets postpones the repair of a value at most, on top of the usual time-outs
+/// and rounds. A host that delivers each origin's values in order must wait well beyond this for a missing one.
 pub const POSTPONED_MAX: Duration = Duration::from_secs(20);
 
-/// A packet of this size has a large value. A frame of small ones has 32 KiB, and their names.
+/// Packets and values from this size on are bulk data. A link's frame of smaller values has 32 KiB, and their names.
 pub(crate) const BULK_BYTES: usize = 40 << 10;
 
 /// A sender tells other nodes of a link's progress at most this often.
-const RELAYED_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const RELAYED_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Bulk data counts as advancing for this long after its last progress. That spans the round trip between
 /// two values on a link.
 const ADVANCES_FOR: Duration = Duration::from_secs(1);
 
 /// While a suspect has stayed silent for such a time, the node asks for all that it lacks, because values may be
-/// lost with that neighbor. Before, the suspect's link may only have stalled.
+/// lost with that neighbor. Before, the suspect's link may only have stalled. Afterwards, the gossip rounds that
+/// follow a failure have found those values.
 const FAILED: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(6);
 
 /// How many of a link's large values the node considers at once, the oldest first.
@@ -64,12 +65,6 @@ impl Bulk {
     fn is_advancing(&self, now: Instant, besides: Option<NodeId>) -> bool {
         let arriving = self.arriving.iter().filter(|&(&from, _)| Some(from) != besides);
         arriving.map(|(_, &at)| at).chain(self.coming).any(|at| now - at < ADVANCES_FOR)
-    }
-
-    pub(crate) fn forget(&mut self, peer: NodeId) {
-        self.arriving.remove(&peer);
-        self.waiting.remove(&peer);
-        self.relayed.remove(&peer);
     }
 }
 
@@ -98,6 +93,7 @@ impl Node {
             }
             node.relief.on_arriving(from);
             node.outbox.notify(from, Notice::Arriving);
+            node.compare_around(from);
         });
     }
 
@@ -108,7 +104,7 @@ impl Node {
     /// Like [`handle`](Self::handle).
     pub fn on_notice(&mut self, now: Instant, from: NodeId, notice: Notice, outbox: &mut Outbox) {
         self.on_peer_input(now, from, outbox, |node| match notice {
-            Notice::Arriving => node.on_leaving(from),
+            Notice::Arriving => node.on_reported(from),
             Notice::Coming => node.bulk.coming = Some(now),
             Notice::Waiting => _ = node.bulk.waiting.insert(from),
             Notice::Slow { to, rumors, pace } => node.on_slow(from, to, &rumors, pace),
@@ -131,6 +127,14 @@ impl Node {
         (is_waiting && !silences.any(|time| FAILED.contains(&time))).then_some(Notice::Waiting)
     }
 
+    /// The connection to a peer has ended, and with it all packets on their way.
+    pub(crate) fn forget_progress(&mut self, peer: NodeId) {
+        self.bulk.arriving.remove(&peer);
+        self.bulk.waiting.remove(&peer);
+        self.bulk.relayed.remove(&peer);
+        self.relief.end_arrival(peer);
+    }
+
     /// Returns whether the peer whose digest has just arrived awaits large values.
     pub(crate) fn take_waiting(&mut self, peer: NodeId) -> bool {
         self.bulk.waiting.remove(&peer) || self.is_sending_slowly(peer)
@@ -142,15 +146,16 @@ impl Node {
     }
 
     /// A peer has reported the progress of a packet from this node.
-    fn on_leaving(&mut self, to: NodeId) {
+    fn on_reported(&mut self, to: NodeId) {
         let others = self.links.keys().filter(|&&peer| peer != to && self.is_sending_slowly(peer));
         let (others, now) = (others.count() as u32, self.now);
         let Some(link) = self.links.get_mut(&to) else { return };
-        link.on_leaving(now, others);
+        link.on_reported(now, others);
         let mut values = link.under_way();
         values.retain(|&value| self.own_tree(value).is_some());
         values.truncate(VALUES_MAX);
         self.relieve(to, &values, others == 0);
+        self.compare_around(to);
         if self.bulk.relayed.get(&to).is_none_or(|&at| now - at >= RELAYED_INTERVAL) {
             self.bulk.relayed.insert(to, now);
             for peer in self.waiting_behind(to, &values) {
@@ -163,9 +168,8 @@ impl Node {
     /// The nodes that get any of these values through a relay.
     fn waiting_behind(&self, relay: NodeId, values: &[ValueIx]) -> BTreeSet<NodeId> {
         if self.overlay.is_far(relay) {
-            let is_behind = |&peer: &NodeId| self.zones.of(peer) == self.zones.of(relay);
-            let zone = self.members.peers().filter(is_behind);
-            return zone.filter(|&peer| peer != relay && !values.is_empty()).collect();
+            let is_awaited = values.iter().any(|&value| !self.left_to(relay, value).is_empty());
+            return self.zone_mates_of(relay).filter(|_| is_awaited).collect();
         }
         let mut behind = BTreeSet::new();
         for &value in values {

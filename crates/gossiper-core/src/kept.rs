@@ -44,6 +44,7 @@ impl Node {
             }
         }
         held.iter().for_each(|stream| _ = self.give_up(stream));
+        self.schedule.on_restored(self.store.len());
     }
 
     /// Leaves out places, as if so many payloads had come and gone. Tests use it to reach the

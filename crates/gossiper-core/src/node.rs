@@ -522,6 +522,7 @@ impl Node {
 
     fn on_unreachable(&mut self, peer: NodeId) {
         self.transfers.remove(&peer);
+        self.forget_progress(peer);
         // The peer may not have passed on what it has acknowledged.
         self.schedule.on_tree_failure(self.now);
         if self.overlay.is_far(peer) && self.members.is_peer(peer) {
@@ -541,8 +542,7 @@ impl Node {
             self.links.remove(&peer);
             self.transfers.remove(&peer);
             self.peers.forget(peer);
-            self.bulk.forget(peer);
-            self.relief.end_arrival(peer);
+            self.forget_progress(peer);
             self.refresh_overlay();
         }
     }

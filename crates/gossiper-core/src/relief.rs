@@ -5,6 +5,7 @@
 //! - If the relay *receives* slowly, its sender sees that, and serves the children. It tells the relay
 //!   ([`Notice::Served`]), which then leaves those children out.
 //! - If the relay *sends* slowly, it tells the value's origin ([`Notice::Slow`]), which serves the waiting child.
+//! - If a long packet holds up the link to the uplink or to another zone, small values go around it by anti-entropy.
 //!
 //! A link isn't slow in itself, but only beside a faster one. If all links have 10 Mbit/s, the tree is the
 //! quickest way. So a node steps in only if its own link to the child has been much faster.
@@ -13,8 +14,10 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use crate::bulk::RELAYED_INTERVAL;
 use crate::link::{Link, Pace};
 use crate::node::Node;
+use crate::overlay::{LARGE, View as _};
 use crate::store::ValueIx;
 use crate::{Instant, NodeId, Notice, RumorId};
 
@@ -42,6 +45,8 @@ pub(crate) struct Relief {
     slow_senders: BTreeSet<NodeId>,
     /// The values that wait for [`HELD_FOR`]: until when, and the peers that they came from.
     held: VecDeque<(Instant, ValueIx, NodeId)>,
+    /// When the node may next [compare around](Node::compare_around) a link.
+    compares_from: Instant,
 }
 
 impl Relief {
@@ -84,10 +89,37 @@ impl Node {
         self.id_of(value).is_some_and(|id| self.relief.served.contains(&(id, to)))
     }
 
-    /// The nodes that depend on a relay for a large value.
+    /// The other members of a peer's zone that this node doesn't suspect.
+    pub(crate) fn zone_mates_of(&self, peer: NodeId) -> impl Iterator<Item = NodeId> {
+        let (zone, view) = (self.zones.of(peer), self.watched());
+        let is_mate = move |&other: &NodeId| other != peer && self.zones.of(other) == zone;
+        self.members.peers().filter(is_mate).filter(move |&mate| !view.is_suspect(mate))
+    }
+
+    /// Compares with another member of a neighbor's zone, if long packets have held up the link to that neighbor
+    /// for a time-out, and the shared tree leads through it. Small values wait behind those packets in both directions.
+    pub(crate) fn compare_around(&mut self, neighbor: NodeId) {
+        let leads_on =
+            self.place.uplink == Some(neighbor) || self.place.crossings.entries.contains(&neighbor);
+        let time = self.links.get(&neighbor).map_or(Duration::ZERO, |link| link.time_advancing());
+        if !leads_on || time < self.config.ack_timeout || self.now < self.relief.compares_from {
+            return;
+        }
+        self.relief.compares_from = self.now + RELAYED_INTERVAL;
+        let mates = Vec::from_iter(self.zone_mates_of(neighbor));
+        for drawn in self.rng.sample(mates.len(), 1) {
+            self.ask_for_difference(mates[drawn]);
+        }
+    }
+
+    /// The nodes that depend on a relay for a large value. For the entry of another zone, the next member there
+    /// stands for that zone.
     pub(crate) fn left_to(&self, relay: NodeId, value: ValueIx) -> Vec<NodeId> {
         let Some(tree) = self.own_tree(value) else { return Vec::new() };
-        let mut children = self.hops_below(&tree, relay);
+        let mut children = match self.overlay.is_far(relay) {
+            true => self.zone_mates_of(relay).take(1).collect(),
+            false => self.hops_below(&tree, relay),
+        };
         children.retain(|&child| !self.is_served(value, child));
         children
     }
@@ -154,9 +186,19 @@ impl Node {
         }
     }
 
-    /// Delivers values to a peer in place of a relay, unless the link to that peer can't take them at once.
+    /// Delivers values to a peer in place of a relay, unless the link to that peer is slow at the moment. A link
+    /// that was never measured gets one value first.
     fn serve(&mut self, to: NodeId, values: &[ValueIx], relay: NodeId) {
-        let is_suspect = self.links.get(&to).is_some_and(|link| link.is_suspect());
+        let link = self.links.get(&to);
+        let is_suspect = link.is_some_and(|link| link.is_suspect());
+        let room = match link
+            .map(|link| (link.last_pace(), link.owes_values() || link.bytes_in_flight() >= LARGE))
+        {
+            Some((Some(_), _)) => values.len(),
+            Some((None, true)) => 0,
+            Some((None, false)) | None => 1,
+        };
+        let values = &values[..room.min(values.len())];
         if values.is_empty()
             || !self.members.is_peer(to)
             || is_suspect

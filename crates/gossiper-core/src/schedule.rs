@@ -56,8 +56,13 @@ impl Schedule {
         }
     }
 
+    /// The node begins with so many values from before its start.
+    pub(crate) fn on_restored(&mut self, known: usize) {
+        self.known_earlier.iter_mut().for_each(|earlier| earlier.1 = known);
+    }
+
     /// How many of its values the node has had for so long that their repair can't be postponed any more.
-    pub(crate) fn overdue(&self) -> usize {
+    pub(crate) fn known_long_ago(&self) -> usize {
         self.known_earlier.front().map_or(0, |&(_, known)| known)
     }
 

@@ -208,12 +208,13 @@ impl Node {
         let burst = self.config.pace.saturating_mul(BURST - 1);
         let values_at = Instant(self.paced_until.0.saturating_sub(burst.as_nanos() as u64));
         let has_passed_on = !self.links.values().any(|link| link.owes_values());
+        let acks_from = if has_passed_on { Instant::START } else { values_at };
         // Different for each node, and at most half a time-out.
         let share = (self.me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u32;
         Surroundings {
             rates,
             values_at,
-            acks_from: if has_passed_on { Instant::START } else { values_at },
+            acks_from: acks_from.max(self.relief.next_release().unwrap_or_default()),
             usual_rtt: self.usual_rtt,
             plain_timeout,
             summary: self.summary(),

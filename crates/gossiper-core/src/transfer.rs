@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use core::iter::Peekable;
 use core::time::Duration;
 
+use crate::bulk::BULK_BYTES;
 use crate::link::{FRAME_BYTES_MAX, FRAME_RUMORS_MAX};
 use crate::node::Node;
 use crate::overlay::LARGE;
@@ -155,7 +156,7 @@ impl Node {
             link.on_digest(|value| id_of(value).is_some_and(has));
         }
         let is_waiting = self.take_waiting(to) && self.next_round().is_some();
-        let large_end = is_waiting.then(|| ValueIx(self.schedule.overdue() as u64));
+        let first_recent = ValueIx(self.schedule.known_long_ago() as u64);
         let mut transfer = self.transfers.remove(&to).unwrap_or_else(Transfer::new);
         transfer.on_digest(has, self.now, self.config.ack_timeout);
         transfer.sent.insert(own, u64::MAX);
@@ -166,8 +167,9 @@ impl Node {
         let busy = self.links.get(&to).filter(|link| link.is_busy());
         let end = busy.and_then(|link| link.under_way().first().copied());
         let may_go = |value| {
-            end.is_none_or(|end| value < end)
-                && large_end.is_none_or(|end| value < end || self.store.size(value) < LARGE)
+            let is_awaited =
+                is_waiting && value >= first_recent && self.store.size(value) >= BULK_BYTES;
+            end.is_none_or(|end| value < end) && !is_awaited
         };
         let mut frames = Vec::new();
         while transfer.has_room()

@@ -40,6 +40,8 @@ pub(crate) struct Oldest {
 pub(super) struct Progress {
     /// When a long packet last advanced, in either direction.
     advanced: Option<Instant>,
+    /// Since when packets have advanced without a longer pause than [`STALL_MAX`].
+    advancing_since: Instant,
     /// When the neighbor last reported that a packet from this node was advancing.
     reported: Option<Instant>,
     /// How much of its time the oldest frame in flight has lost to the node's other links, with which it
@@ -63,11 +65,19 @@ impl Progress {
 impl Link {
     /// A long packet from the neighbor has advanced.
     pub(crate) fn on_arriving(&mut self, now: Instant) {
+        if self.progress.advanced.is_none_or(|at| now - at > STALL_MAX) {
+            self.progress.advancing_since = now;
+        }
         (self.progress.advanced, self.health.heard) = (Some(now), now);
     }
 
+    /// For how long packets on the link have been advancing, up to their last progress.
+    pub(crate) fn time_advancing(&self) -> Duration {
+        self.progress.advanced.unwrap_or_default() - self.progress.advancing_since
+    }
+
     /// A long packet to the neighbor has advanced. So have packets on `others` further links of this node.
-    pub(crate) fn on_leaving(&mut self, now: Instant, others: u32) {
+    pub(crate) fn on_reported(&mut self, now: Instant, others: u32) {
         if let Some(Oldest { since, .. }) = self.oldest_frame() {
             let time = now - since.max(self.progress.reported.unwrap_or(since));
             self.progress.yielded += time / (others + 1) * others;

@@ -3,8 +3,8 @@
 //! The core [says](gossiper_core::Node::copy_receivers) which messages and peers qualify. This part adds the
 //! rules of a member: the load is light, the message is stored, and the peer understands copies.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
 
 use gossiper_core::NodeId;
 
@@ -19,16 +19,24 @@ use crate::format::record::Record;
 const LONE_MESSAGES: usize = 16;
 const LONE_WITHIN: Duration = Duration::from_secs(2);
 
+/// The copies of one publisher may take this many bytes within that time, which is about 250 kbit/s. Otherwise, a
+/// slow member of a mesh of 25 would fill its own link with them.
+const BYTES_MAX: usize = 64 << 10;
+/// The bytes that a copy takes besides its message, in the headers of IP, UDP, and QUIC.
+const HEADER_BYTES: usize = 64;
+
 /// Collects this node's messages for one batch, and then sends their copies if the load is still light.
 pub(super) struct Copies {
     is_enabled: bool,
     /// Each message with its place in the core.
     published: Vec<(usize, Record)>,
+    /// When the last messages were copied, and the bytes of their copies.
+    recent: VecDeque<(Instant, usize)>,
 }
 
 impl Copies {
     pub(super) fn new(is_enabled: bool) -> Self {
-        Self { is_enabled, published: Vec::new() }
+        Self { is_enabled, published: Vec::new(), recent: VecDeque::new() }
     }
 
     /// Call this when the traces have the message.
@@ -51,8 +59,15 @@ impl Copies {
         let mut by_peer = BTreeMap::<NodeId, Vec<_>>::new();
         for (place, record) in self.published.drain(..) {
             let Some(id) = cx.core.rumor_id(place) else { continue };
-            let receivers = cx.core.copy_receivers(place).into_iter();
-            for to in receivers.filter(|&to| cx.peers.takes_shortcuts(to)) {
+            let mut receivers = cx.core.copy_receivers(place);
+            receivers.retain(|&to| cx.peers.takes_shortcuts(to));
+            let bytes = receivers.len() * (record.as_bytes().len() + HEADER_BYTES);
+            self.recent.retain(|&(at, _)| cx.now.at - at < LONE_WITHIN);
+            if self.recent.iter().map(|&(_, bytes)| bytes).sum::<usize>() + bytes > BYTES_MAX {
+                continue;
+            }
+            self.recent.push_back((cx.now.at, bytes));
+            for to in receivers {
                 by_peer.entry(to).or_default().push((id, record.clone()));
             }
         }

@@ -75,7 +75,7 @@ impl Peers {
 
     /// Whether a slow relay would be relieved. That needs notices from the relay to the publisher, whichever
     /// members those are.
-    pub(super) fn relieve_slow_relays(&self) -> bool {
+    pub(super) fn can_relieve_relays(&self) -> bool {
         !self.is_sparse && self.connected().all(|(_, peer)| peer.takes_shortcuts)
     }
 

@@ -110,6 +110,18 @@ fn a_large_batch_gets_no_copies() {
 }
 
 #[test]
+fn a_publisher_spends_only_some_of_its_bandwidth_on_copies() {
+    let mut cluster = Cluster::new(12);
+    for other in (0..12).filter(|&other| other != 1) {
+        cluster.connect(1, other);
+        cluster.tell(1, other, Event::TakesShortcuts);
+    }
+    let copies = count_copies(&mut cluster);
+    (0..12).for_each(|_| cluster.set(1, "flag", &"x".repeat(900)));
+    assert!((40..80).contains(&copies.get()), "{} copies for ten members", copies.get());
+}
+
+#[test]
 fn a_full_reorder_buffer_refuses_a_copy() {
     let mut cluster = mesh(&[]);
     cluster.hosts[2].log.limit_hidden(2, usize::MAX);

@@ -7,7 +7,7 @@
 //!    connection, and when it grows. A node that doesn't cover an offer is behind ([`offers`]).
 //! 2. **A node fetches from one peer while it is behind, or while history arrives.** It gets the changes that
 //!    decide the peer's keys, in batches ([`fetch`], [`serve`]). If the tree is still bringing large messages over a
-//!    slow link, a fetch would only bring them again, so it waits for a bounded time. Rule 4 waits with it.
+//!    slow link, a fetch would only bring them again, so it waits for a bounded time. Meanwhile, rule 4 doesn't apply.
 //! 3. **A batch takes effect as a whole,** and the node then covers what the peer did. A batch is the peer's
 //!    state at one moment, so it has each publisher's changes up to some point, or their replacements.
 //! 4. **A node that is behind asks for no history.** So the old values come after the new ones, and lose.
@@ -107,6 +107,8 @@ pub(super) struct Values {
     history: History,
     locality: Locality,
     fetcher: Option<Fetcher>,
+    /// The peer that the node has last [asked](Self::ask_instead_of_fetching).
+    asked: Option<NodeId>,
     /// The peer that history last came from, and until when a fetch goes on for that reason.
     following: Option<(NodeId, Instant)>,
     /// How many batches the log has got, and how many it must show before the node is no longer behind.
@@ -138,6 +140,7 @@ impl Values {
             history: History::default(),
             locality: Locality::default(),
             fetcher: None,
+            asked: None,
             following: None,
             batches_committed: 0,
             batches_awaited: 0,
@@ -193,12 +196,20 @@ impl Values {
             }
         }
         self.server.tick(cx);
-        let nearest = self.offers.ahead(cx.now.at).min_by_key(|&it| cx.peers.is_far(cx.me, it));
-        if let Some(peer) = nearest.filter(|_| self.postpones_fetch(cx)) {
-            // Anti-entropy brings a lost message, and leaves out the large ones that may still be on their way.
-            cx.core.catch_up_with(peer, &mut cx.outbox);
+        if self.postpones_fetch(cx) {
+            self.ask_instead_of_fetching(cx);
         }
         self.wake(cx);
+    }
+
+    /// Anti-entropy brings a lost message, and leaves out the large ones that may still be on their way. The peers
+    /// that are ahead take turns, because a long packet may hold up the answer of any one.
+    fn ask_instead_of_fetching(&mut self, cx: &mut Context) {
+        let rank = |&peer: &NodeId| (cx.peers.is_far(cx.me, peer), Some(peer) <= self.asked, peer);
+        if let Some(peer) = self.offers.ahead(cx.now.at).min_by_key(rank) {
+            self.asked = Some(peer);
+            cx.core.catch_up_with(peer, &mut cx.outbox);
+        }
     }
 
     /// Whether a new fetch would mostly bring what the tree is still bringing over a slow link.
@@ -206,7 +217,7 @@ impl Values {
         cx.core.awaits_bulk(cx.core_now())
             && self.fetcher.is_none()
             && self.offers.may_wait(cx.now.at)
-            && cx.peers.relieve_slow_relays()
+            && cx.peers.can_relieve_relays()
     }
 
     pub(super) fn on_seeds(&mut self, cx: &mut Context, seeds: Vec<Seed>) {
@@ -437,8 +448,11 @@ impl Values {
         comparison.is_open |= is_amid_events || !self.history.is_complete();
         self.standing.update(cx, comparison);
         let announces_at = self.announce(cx, comparison.has_witness);
-        // Without a fetch, the history has no values to wait for.
-        comparison.is_behind &= !is_postponed || self.fetcher.is_some();
+        if comparison.is_behind && is_postponed && self.fetcher.is_none() {
+            // Without a fetch, the history has no values to wait for. No member is silent, either.
+            comparison.is_behind = false;
+            catch_ups.on_progress(now);
+        }
         self.delay.update(comparison, cx.peers.connected().next().is_some(), now);
         if comparison.is_behind && !self.delay.applies(now) {
             // The history no longer waits for the values, so its gaps mustn't either.

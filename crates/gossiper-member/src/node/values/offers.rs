@@ -173,12 +173,11 @@ impl Offers {
             }
             Knowledge::Told(told) => {
                 (told.is_joining, told.members) = (is_joining, members);
+                // The new lead stands for the one that it replaces, so it mustn't wait longer.
+                let replaced = told.leads.get(1).map(|lead| lead.fetched_by);
+                let fetched_by = replaced.unwrap_or(now + FETCH_POSTPONED_MAX);
                 told.leads.truncate(1);
-                told.leads.push(Lead {
-                    coverage,
-                    due: now + GRACE,
-                    fetched_by: now + FETCH_POSTPONED_MAX,
-                });
+                told.leads.push(Lead { coverage, due: now + GRACE, fetched_by });
             }
             Knowledge::Asked(_) | Knowledge::Unavailable => {}
         }
