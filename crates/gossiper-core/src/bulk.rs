@@ -151,10 +151,13 @@ impl Node {
         let (others, now) = (others.count() as u32, self.now);
         let Some(link) = self.links.get_mut(&to) else { return };
         link.on_reported(now, others);
-        let mut values = link.under_way();
-        values.retain(|&value| self.own_tree(value).is_some());
+        let (mut values, small): (Vec<_>, Vec<_>) =
+            link.under_way().into_iter().partition(|&value| self.own_tree(value).is_some());
         values.truncate(VALUES_MAX);
-        self.relieve(to, &values, others == 0);
+        // Toward another zone, small values depend on the same relay as the large ones.
+        let is_shared = self.overlay.is_far(to) && !values.is_empty();
+        let small = small.into_iter().take(if is_shared { VALUES_MAX } else { 0 });
+        self.relieve(to, &Vec::from_iter(values.iter().copied().chain(small)), others == 0);
         self.compare_around(to);
         if self.bulk.relayed.get(&to).is_none_or(|&at| now - at >= RELAYED_INTERVAL) {
             self.bulk.relayed.insert(to, now);

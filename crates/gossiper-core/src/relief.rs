@@ -112,13 +112,12 @@ impl Node {
         }
     }
 
-    /// The nodes that depend on a relay for a large value. For the entry of another zone, the next member there
+    /// The nodes that depend on a relay for a value. For the entry of another zone, the next member there
     /// stands for that zone.
     pub(crate) fn left_to(&self, relay: NodeId, value: ValueIx) -> Vec<NodeId> {
-        let Some(tree) = self.own_tree(value) else { return Vec::new() };
         let mut children = match self.overlay.is_far(relay) {
             true => self.zone_mates_of(relay).take(1).collect(),
-            false => self.hops_below(&tree, relay),
+            false => self.own_tree(value).map_or(Vec::new(), |tree| self.hops_below(&tree, relay)),
         };
         children.retain(|&child| !self.is_served(value, child));
         children
@@ -210,6 +209,12 @@ impl Node {
         rumors.iter().for_each(|&id| self.relief.note_served(id, to));
         values.iter().for_each(|&value| self.link(to).owe(value));
         self.outbox.notify(relay, Notice::Served { to, rumors });
+        if self.overlay.is_far(relay) {
+            // Otherwise, the large values would rise to that border, and cross its slow link twice.
+            let large = values.iter().filter(|&&value| self.own_tree(value).is_some());
+            let rumors = Vec::from_iter(large.filter_map(|&value| self.id_of(value)));
+            self.outbox.notify(to, Notice::Served { to: relay, rumors });
+        }
     }
 
     /// The best pace that a link's oldest frame can still reach, once that frame has taken a whole time-out.

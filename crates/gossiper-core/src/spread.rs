@@ -78,7 +78,7 @@ impl Node {
     fn next_hops(&self, value: ValueIx, from: Option<NodeId>) -> SmallVec<[NodeId; 8]> {
         let mut hops = match self.own_tree(value) {
             Some(tree) => {
-                let hops = self.hops_of_large(&tree, from).into_iter();
+                let hops = self.hops_of_large(value, &tree, from).into_iter();
                 hops.filter(|&to| !self.is_served(value, to)).collect()
             }
             None => SmallVec::from_slice(&self.place.neighbors),
@@ -93,19 +93,29 @@ impl Node {
 
     /// Returns the nodes that get a large value from this one. In a zone, the value first rises to the
     /// border, which starts its tree. Children in other zones aren't in that tree.
-    fn hops_of_large(&self, tree: &OwnTree<'_>, from: Option<NodeId>) -> Vec<NodeId> {
-        let mut hops = self.hops_below(tree, self.me);
+    fn hops_of_large(
+        &self,
+        value: ValueIx,
+        tree: &OwnTree<'_>,
+        from: Option<NodeId>,
+    ) -> Vec<NodeId> {
+        // If the sender has relieved this border, the zone's next member has started the tree.
+        let is_relieved = self.place.uplink.is_none()
+            && from.is_some_and(|from| self.overlay.is_far(from))
+            && self.zone_mates_of(self.me).take(1).any(|next| self.is_served(value, next));
+        let mut hops = if is_relieved { Vec::new() } else { self.hops_below(tree, self.me) };
         if from.is_none_or(|from| self.overlay.is_far(from) || self.place.is_child(from)) {
-            hops.extend(self.hops_to_root(tree));
+            hops.extend(self.hops_to_root(value, tree));
         }
         hops.extend(self.place.neighbors.iter().filter(|&&peer| self.overlay.is_far(peer)));
         hops
     }
 
     /// Returns the next hop on the way to a tree's root. A node that has taken over from the root starts
-    /// the tree itself.
-    fn hops_to_root(&self, tree: &OwnTree<'_>) -> Vec<NodeId> {
-        match (tree.distant_root(), self.place.uplink) {
+    /// the tree itself, and so does one that relieves its uplink.
+    fn hops_to_root(&self, value: ValueIx, tree: &OwnTree<'_>) -> Vec<NodeId> {
+        let uplink = self.place.uplink.filter(|&uplink| !self.is_served(value, uplink));
+        match (tree.distant_root(), uplink) {
             (None, _) => Vec::new(),
             (Some(_), Some(uplink)) => Vec::from([uplink]),
             (Some(root), None) => self.hops_below(tree, root),
@@ -127,7 +137,7 @@ impl Node {
         if let Some(tree) = self.own_tree(value) {
             heirs = self.hops_below(&tree, suspect);
             if was_uplink {
-                heirs.extend(self.hops_to_root(&tree));
+                heirs.extend(self.hops_to_root(value, &tree));
             }
         } else {
             let is_heir = |&heir: &NodeId| {

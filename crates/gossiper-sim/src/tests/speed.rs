@@ -70,6 +70,18 @@ fn slow_member(nodes: usize, kbit: u64, round_trip_ms: u32, bytes: usize) -> Sce
     beside_member(nodes, link(kbit, round_trip_ms), bytes, plus_ms)
 }
 
+/// The slow member has this place in the list: at 0, it is the hub. With `zones`, machines take the zones in turn, so
+/// each of the first ones is a border. A delivery among the others may take `plus_ms` longer than it must.
+fn slow_elder(nodes: usize, slow: usize, zones: u8, plus_ms: u32) -> Scenario {
+    let mut scenario = beside_member(nodes, link(1_000, 80), 250_000, plus_ms);
+    scenario.links.swap(slow, nodes - 1);
+    scenario.bounds.among = (0..nodes).filter(|&machine| machine != slow).collect();
+    if zones > 0 {
+        scenario.zones = (0..zones).cycle().take(nodes).map(|zone| vec![Some(zone)]).collect();
+    }
+    scenario
+}
+
 /// A distant machine with a slow link joins. Its parts take some round trips to grow, and then use half of the link.
 fn distant_node(nodes: usize, kbit: u64, round_trip_ms: u32, keys: usize) -> Scenario {
     let mut links = vec![link(FAST_KBIT, 0); nodes];
@@ -142,6 +154,13 @@ fn a_slow_link_carries_a_large_value_about_once() {
 #[test]
 fn a_slow_member_costs_the_others_at_most_a_second() {
     assert_within_bounds("slow-member-delays-the-others");
+}
+
+/// The tree of small values leads through such a member, too. Its own values take 2 s.
+#[test]
+fn a_slow_hub_or_border_costs_the_others_about_a_second() {
+    assert_eq!(findings("slow hub", &slow_elder(5, 0, 0, 1_200)), [""; 0]);
+    assert_eq!(findings("slow border", &slow_elder(9, 2, 3, 1_200)), [""; 0]);
 }
 
 #[test]

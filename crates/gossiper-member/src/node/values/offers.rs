@@ -9,6 +9,7 @@ use super::round_trips::RoundTrips;
 use super::status::Comparison;
 use super::{bounded, send};
 use crate::format::values::{Exchange, Offer};
+use crate::log::write::reorder::PATIENCE;
 use crate::node::context::Context;
 
 /// How long a change may take the usual way, after a connected peer has said that it has it.
@@ -16,6 +17,7 @@ const GRACE: Duration = Duration::from_secs(2);
 /// How long a change may take while bulk data is on its way. By then, anti-entropy has had time to repair a lost one.
 /// That comes first, because a fetch brings all changes behind the gap again.
 const FETCH_POSTPONED_MAX: Duration = POSTPONED_MAX.saturating_mul(2);
+const _: () = assert!(FETCH_POSTPONED_MAX.as_secs() + 10 < PATIENCE.as_secs());
 /// How many streams a node lists per tick in offers that no peer has asked for, and the least that an offer
 /// counts for. That is about 5 kB per second, and at most four offers. Each node hears about as many.
 const STREAMS_PER_TICK: usize = 256;
