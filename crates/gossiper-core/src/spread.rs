@@ -99,13 +99,17 @@ impl Node {
         tree: &OwnTree<'_>,
         from: Option<NodeId>,
     ) -> Vec<NodeId> {
+        let is_inbound = from.is_some_and(|from| self.overlay.is_far(from));
         // If the sender has relieved this border, the zone's next member has started the tree.
-        let is_relieved = self.place.uplink.is_none()
-            && from.is_some_and(|from| self.overlay.is_far(from))
+        let is_relieved = is_inbound
+            && self.place.uplink.is_none()
             && self.zone_mates_of(self.me).take(1).any(|next| self.is_served(value, next));
-        let mut hops = if is_relieved { Vec::new() } else { self.hops_below(tree, self.me) };
-        if from.is_none_or(|from| self.overlay.is_far(from) || self.place.is_child(from)) {
-            hops.extend(self.hops_to_root(value, tree));
+        let mut hops = Vec::new();
+        if !is_relieved {
+            hops = self.hops_below(tree, self.me);
+            if is_inbound || from.is_none_or(|from| self.place.is_child(from)) {
+                hops.extend(self.hops_to_root(value, tree));
+            }
         }
         hops.extend(self.place.neighbors.iter().filter(|&&peer| self.overlay.is_far(peer)));
         hops
