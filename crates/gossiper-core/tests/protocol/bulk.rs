@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use gossiper_core::{Config, Input, NodeId, Notice, POSTPONED_MAX, Payload, Strategy, Zone, Zones};
+use gossiper_core::{Config, Input, NodeId, Notice, POSTPONED_MAX, Payload, Strategy};
 
 use crate::dialogue::{Dialogue, id, keeping, push_kept, sequences, showing, sign_of_life};
 use crate::progress::{BULK, MEGABYTE};
 use crate::support::config;
-use crate::trees::{LARGE, SMALL};
+use crate::trees::SMALL;
 
 fn awaits_bulk(node: &Dialogue) -> bool {
     node.bench.node.awaits_bulk(node.bench.now)
@@ -23,10 +23,11 @@ fn told_of_coming(node: &mut Dialogue) -> Vec<u64> {
     notices.filter(|(_, notice)| *notice == Notice::Coming).map(|(to, _)| to).collect()
 }
 
-/// Node 1 of three, which holds a small value of node 0 as rumor 1, and a large one as rumor 2.
+/// Node 1 of three, which has received a smaller value of node 0 as rumor 1, and bulk data as rumor 3.
 fn holder(strategy: Strategy) -> Dialogue {
     let mut node = Dialogue::in_star(1, 3, Config { only_frames: true, ..config(strategy) });
-    node.bench.node.restore([(id(0, 1), LARGE - 1), (id(0, 2), LARGE)], &[]);
+    node.receive(0, push_kept(&[id(0, 1)], BULK - 1));
+    node.receive(0, push_kept(&[id(0, 3)], BULK));
     node.wait_in_agreement(3_000);
     node
 }
@@ -67,11 +68,22 @@ fn the_only_sender_of_bulk_data_is_not_told_that_the_node_waits() {
 }
 
 #[test]
-fn a_node_awaits_nothing_from_a_peer_that_has_left() {
-    let mut leaf = Dialogue::in_star(1, 4, keeping());
-    leaf.report_arriving(2, MEGABYTE);
-    leaf.give(Input::PeerDown(NodeId(2)));
-    assert!(!awaits_bulk(&leaf));
+fn a_node_awaits_nothing_from_a_peer_whose_connection_has_ended() {
+    for end in [Input::PeerDown, Input::Unreachable] {
+        let mut leaf = Dialogue::in_star(1, 4, keeping());
+        leaf.report_arriving(2, MEGABYTE);
+        leaf.give(end(NodeId(2)));
+        assert!(!awaits_bulk(&leaf));
+    }
+}
+
+#[test]
+fn a_value_from_before_the_nodes_start_is_never_postponed() {
+    let mut node = Dialogue::in_star(1, 3, Config { only_frames: true, ..Config::default() });
+    node.bench.node.restore([(id(0, 1), MEGABYTE)], &[]);
+    node.wait_in_agreement(3_000);
+    node.receive_notice(2, Notice::Waiting);
+    assert_eq!(repaired(&mut node), [1]);
 }
 
 #[test]
@@ -106,12 +118,12 @@ fn a_node_asks_for_everything_for_a_few_seconds_after_a_neighbor_has_failed() {
 }
 
 #[test]
-fn a_waiting_peer_gets_small_values_at_once_and_large_ones_for_its_next_digest() {
+fn a_waiting_peer_gets_smaller_values_at_once_and_bulk_data_for_its_next_digest() {
     let mut node = holder(Strategy::Hybrid);
     node.receive_notice(2, Notice::Waiting);
     assert_eq!(repaired(&mut node), [1]);
     node.receive_notice(0, Notice::Waiting);
-    assert_eq!(repaired(&mut node), [1, 2]);
+    assert_eq!(repaired(&mut node), [1, 3]);
 }
 
 #[test]
@@ -124,7 +136,7 @@ fn a_peer_that_keeps_waiting_gets_a_lost_large_value_after_a_bounded_time() {
     assert_eq!(repaired(&mut node), [1]);
     node.wait_in_agreement(1);
     node.receive_notice(2, Notice::Waiting);
-    assert_eq!(repaired(&mut node), [1, 2]);
+    assert_eq!(repaired(&mut node), [1, 3]);
 }
 
 /// No later round would bring the value.
@@ -132,21 +144,21 @@ fn a_peer_that_keeps_waiting_gets_a_lost_large_value_after_a_bounded_time() {
 fn a_node_without_rounds_postpones_nothing() {
     let mut node = holder(Strategy::Tree);
     node.receive_notice(2, Notice::Waiting);
-    assert_eq!(repaired(&mut node), [1, 2]);
+    assert_eq!(repaired(&mut node), [1, 3]);
 }
 
 #[test]
 fn a_peer_gets_no_further_large_value_while_the_nodes_own_frame_advances_toward_it() {
     let mut node = holder(Strategy::Hybrid);
     node.receive_notice(2, Notice::Arriving);
-    assert_eq!(repaired(&mut node), [1, 2], "no frame is in flight");
+    assert_eq!(repaired(&mut node), [1, 3], "no frame is in flight");
     // In the tree of this rumor, node 1 is the parent of node 2.
     node.receive(0, push_kept(&[id(0, 4)], MEGABYTE));
     node.wait_sending_to(3_000, &[2]);
     node.wait(999);
     assert_eq!(repaired(&mut node), [1]);
     node.wait(1);
-    assert_eq!(repaired(&mut node), [1, 2]);
+    assert_eq!(repaired(&mut node), [1, 3]);
 }
 
 #[test]
@@ -166,12 +178,7 @@ fn the_nodes_behind_a_relay_hear_a_few_times_per_second_that_their_value_is_comi
 #[test]
 fn a_whole_zone_hears_that_a_large_value_is_coming_to_its_border() {
     for (size, expected) in [(MEGABYTE, &[3, 5][..]), (SMALL, &[])] {
-        let mut border = Dialogue::in_star(0, 6, keeping());
-        border
-            .bench
-            .node
-            .set_zones(Zones::new((0..6).map(|node| (NodeId(node), Zone(1 + node % 2)))));
-        border.wait_in_agreement(1_000);
+        let mut border = Dialogue::in_two_zones(0, 6);
         border.give(Input::Broadcast(Payload::kept(size)));
         border.wait_sending_to(100, &[1]);
         assert_eq!(told_of_coming(&mut border), expected, "{size} bytes");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use gossiper_core::{
     Acked, Config, Frame, Input, Instant, Message, NodeId, Notice, Output, Payload, Rumor, RumorId,
-    StreamDigest,
+    StreamDigest, Zone, Zones,
 };
 
 use crate::support::bench::{Bench, agreeing_answer, framed, payload, rumor};
@@ -54,6 +54,17 @@ impl Dialogue {
     pub(crate) fn in_star(me: u64, members: u64, config: Config) -> Self {
         let mut node = Self::new(Bench::on_computed_tree(me, members, config));
         node.wait(1_000);
+        node
+    }
+
+    /// A node that [keeps](keeping) its payloads, with the even nodes in one zone and the odd nodes in another.
+    pub(crate) fn in_two_zones(me: u64, members: u64) -> Self {
+        let mut node = Self::in_star(me, members, keeping());
+        node.bench
+            .node
+            .set_zones(Zones::new((0..members).map(|node| (NodeId(node), Zone(1 + node % 2)))));
+        node.wait_in_agreement(1_000);
+        node.take();
         node
     }
 

@@ -9,6 +9,7 @@ mod calls;
 mod copies;
 mod crossings;
 mod determinism;
+mod detours;
 mod dialogue;
 mod digests;
 mod exchange;

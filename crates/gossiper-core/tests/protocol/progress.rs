@@ -80,10 +80,12 @@ fn an_acknowledgement_may_wait_behind_a_long_packet_from_the_neighbor() {
 }
 
 #[test]
-fn a_packet_may_stall_for_half_as_long_as_it_has_advanced() {
-    let mut hub = sending(MEGABYTE);
-    hub.wait_sending_to(6_000, &[1]);
-    assert_eq!(time_to_bypass(&mut hub), 3_000);
+fn a_packet_may_stall_for_half_as_long_as_it_has_advanced_but_at_most_one_and_a_half_seconds() {
+    for (advanced_ms, stall_ms) in [(2_000, 1_000), (6_000, 1_500)] {
+        let mut hub = sending(MEGABYTE);
+        hub.wait_sending_to(advanced_ms, &[1]);
+        assert_eq!(time_to_bypass(&mut hub), stall_ms);
+    }
 }
 
 #[test]
@@ -109,7 +111,7 @@ fn steady_progress_postpones_the_retry_of_a_lost_frame_only_for_a_bounded_time()
         hub.report_arriving(1, MEGABYTE);
     }
     let retries = times(&hub.take_if(Sent::has_rumors));
-    assert!((bound..=bound * 3 / 2).contains(&(retries[0] - start)), "{retries:?}");
+    assert!((bound..=bound + 1_500).contains(&(retries[0] - start)), "{retries:?}");
 }
 
 #[test]

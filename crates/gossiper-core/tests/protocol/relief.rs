@@ -13,7 +13,7 @@ use crate::dialogue::{
 use crate::progress::{BULK, MEGABYTE};
 use crate::trees::{LARGE, SMALL};
 
-fn served(to: u64, sequence: u64) -> Notice {
+pub(crate) fn served(to: u64, sequence: u64) -> Notice {
     Notice::Served { to: NodeId(to), rumors: vec![id(0, sequence)] }
 }
 
@@ -23,14 +23,14 @@ fn slow(to: u64, sequence: u64, pace_ms: u64) -> Notice {
 }
 
 /// Takes the notices, and returns those about slow relays.
-fn relief_notices(node: &mut Dialogue) -> Vec<(u64, Notice)> {
+pub(crate) fn relief_notices(node: &mut Dialogue) -> Vec<(u64, Notice)> {
     let mut notices = node.bench.take_notices();
     notices.retain(|(_, notice)| matches!(notice, Notice::Served { .. } | Notice::Slow { .. }));
     notices
 }
 
 /// Takes the frames, and returns the peers that get a value.
-fn pushed_to(node: &mut Dialogue) -> Vec<u64> {
+pub(crate) fn pushed_to(node: &mut Dialogue) -> Vec<u64> {
     receivers(&node.take_if(Sent::has_rumors))
 }
 
@@ -152,6 +152,25 @@ fn a_relay_holds_back_only_the_push_that_has_arrived_slowly() {
 }
 
 #[test]
+fn a_relay_holds_back_no_small_value() {
+    let mut hub = Dialogue::in_star(0, 3, keeping());
+    hub.report_arriving(1, MEGABYTE);
+    hub.receive(1, push_kept(&[id(1, 1)], SMALL));
+    assert_eq!(pushed_to(&mut hub), [2]);
+}
+
+/// If the relay dies before it has passed the value on, the sender must still bypass it.
+#[test]
+fn a_relay_acknowledges_a_value_only_after_it_has_stopped_holding_it_back() {
+    let mut relay = Dialogue::in_star(2, 4, keeping());
+    relay.report_arriving(0, MEGABYTE);
+    relay.receive(0, Frame { asks: true, ..push_kept(&[id(0, 1)], MEGABYTE) });
+    relay.expect_silence_for(9);
+    relay.wait(1);
+    assert_eq!(receivers(&relay.take()), [0, 1, 3]);
+}
+
+#[test]
 fn a_flush_sends_a_value_that_the_relay_holds_back() {
     let mut relay = Dialogue::in_star(2, 4, keeping());
     relay.report_arriving(0, MEGABYTE);
@@ -213,12 +232,20 @@ fn the_pace_leaves_out_the_time_that_the_relays_other_links_have_taken() {
 fn the_pace_leaves_out_the_round_trip_and_the_time_behind_an_earlier_frame() {
     let mut relay = Dialogue::in_star(2, 3, keeping());
     relay.receive(0, push_kept(&[id(0, 1)], BULK));
-    relay.receive(0, push_kept(&[id(0, 3)], MEGABYTE));
+    relay.wait(40);
+    let first = relay.take_if(Sent::has_rumors).remove(0);
+    relay.acknowledge(&first);
+    relay.receive(0, push_kept(&[id(0, 3)], BULK));
+    relay.receive(0, push_kept(&[id(0, 5)], MEGABYTE));
     let pushes = relay.take_if(Sent::has_rumors);
     relay.wait(200);
     relay.acknowledge(&pushes[0]);
-    relay.wait_sending_to(700, &[1]);
-    assert_eq!(relief_notices(&mut relay), [(0, slow(1, 3, 500))]);
+    relay.wait_sending_to(400, &[1]);
+    assert_eq!(relief_notices(&mut relay), [(0, slow(1, 5, 400))]);
+    relay.acknowledge(&pushes[1]);
+    relay.receive(0, push_kept(&[id(0, 7)], MEGABYTE));
+    relay.wait_sending_to(600, &[1]);
+    assert_eq!(relief_notices(&mut relay), [(0, slow(1, 7, 560))]);
 }
 
 #[test]
@@ -298,4 +325,23 @@ fn an_origin_needs_a_measurement_with_bulk_data_before_it_steps_in() {
         origin.receive_notice(2, slow(3, 1, 10_000));
         assert_eq!(relief_notices(&mut origin), expected, "{size} bytes");
     }
+}
+
+#[test]
+fn a_link_gets_one_value_first_and_further_ones_once_it_is_measured() {
+    let mut origin = measured(&[100; 3]);
+    origin.give(Input::PeerUp(NodeId(4)));
+    origin.wait_in_agreement(0);
+    origin.take();
+    let rumors = Vec::from_iter((1..=3).map(|sequence| id(0, sequence)));
+    let report = Notice::Slow { to: NodeId(4), rumors: rumors.clone(), pace: Duration::MAX };
+    for expected in [vec![(2, served(4, 1))], vec![]] {
+        origin.receive_notice(2, report.clone());
+        assert_eq!(relief_notices(&mut origin), expected);
+    }
+    let first = origin.take_one();
+    origin.acknowledge(&first);
+    origin.receive_notice(2, report);
+    let rest = Notice::Served { to: NodeId(4), rumors: rumors[1..].to_vec() };
+    assert_eq!(relief_notices(&mut origin), [(2, rest)]);
 }
