@@ -26,7 +26,7 @@ use self::answer::Expected;
 use self::credentials::Token;
 use self::errors::{Misses, cause};
 pub use self::errors::{
-    code, is_in_doubt, keep_doubt, may_be_rotating, may_pass, not_a_node, refusal,
+    code, is_in_doubt, keep_doubt, may_be_rotating, may_pass, not_a_node, reason, refusal,
 };
 use self::failover::Choice;
 use self::node::Node;

@@ -14,6 +14,28 @@ use crate::Failure;
 
 const DOUBT: &str = "The request may still take effect";
 
+/// The error of a call, after all of its attempts.
+#[derive(Debug)]
+struct Failed {
+    /// A [`Refused`], or only words.
+    reason: Failure,
+    /// An attempt of this write may have been applied. The error's last sentence says so.
+    is_in_doubt: bool,
+}
+
+impl fmt::Display for Failed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let reason = self.reason.to_string();
+        match (self.is_in_doubt, reason.contains('\n')) {
+            (false, _) => f.write_str(&reason),
+            (true, false) => write!(f, "{reason}. {DOUBT}"),
+            (true, true) => write!(f, "{reason}\n{DOUBT}"),
+        }
+    }
+}
+
+impl Error for Failed {}
+
 /// An answer that isn't a node's success.
 #[derive(Debug)]
 pub(super) struct Refused {
@@ -34,37 +56,46 @@ impl fmt::Display for Refused {
 
 impl Error for Refused {}
 
+/// The error without its doubt.
+pub fn reason(error: &Failure) -> &Failure {
+    error.downcast_ref::<Failed>().map_or(error, |failed| &failed.reason)
+}
+
+fn as_refused(error: &Failure) -> Option<&Refused> {
+    reason(error).downcast_ref()
+}
+
 /// The status of the answer, if the error is one.
 pub fn refusal(error: &Failure) -> Option<StatusCode> {
-    error.downcast_ref::<Refused>().map(|refused| refused.status)
+    as_refused(error).map(|refused| refused.status)
 }
 
 /// The code of the answer, if the error is an answer that has one.
 pub fn code(error: &Failure) -> Option<Code> {
-    error.downcast_ref::<Refused>()?.code
+    as_refused(error)?.code
 }
 
 /// Whether the error is the refusal of a token file that has just worked, so that the next attempt may succeed.
 pub fn may_be_rotating(error: &Failure) -> bool {
-    error.downcast_ref::<Refused>().is_some_and(|refused| refused.may_be_rotating)
+    as_refused(error).is_some_and(|refused| refused.may_be_rotating)
 }
 
 /// Whether the same request may succeed later, without any change by the user.
 pub fn may_pass(error: &Failure) -> bool {
-    error.downcast_ref::<Refused>().is_none_or(|refused| {
+    as_refused(error).is_none_or(|refused| {
         is_passing(refused.status) || refused.may_be_rotating || refused.awaits_other_node
     })
 }
 
 /// Whether some attempt of the write that has failed with this error may have been applied.
 pub fn is_in_doubt(error: &Failure) -> bool {
-    error.to_string().ends_with(DOUBT)
+    error.downcast_ref::<Failed>().is_some_and(|failed| failed.is_in_doubt)
 }
 
 /// Returns the `last` error of a write that a caller has retried, with the doubt of an `earlier` error.
 pub fn keep_doubt(earlier: &Failure, last: Failure) -> Failure {
     if is_in_doubt(earlier) && !is_in_doubt(&last) {
-        format!("{last}. {DOUBT}").into()
+        Failed { reason: last, is_in_doubt: true }.into()
     } else {
         last
     }
@@ -133,7 +164,7 @@ impl Misses {
     pub(super) fn into_error(mut self) -> Failure {
         // After a status such as 405, a caller would try the write in another way.
         if self.forbid_retry() {
-            return self.words(None).into();
+            return self.failed(self.words(None).into());
         }
         let is_only = self.errors.len() == 1;
         let is_decisive = |error: &Failure| {
@@ -145,25 +176,28 @@ impl Misses {
                 let refused = self.errors.remove(index).downcast().expect("it has a status");
                 self.ending_in(*refused)
             }
-            None => self.words(None).into(),
+            None => self.failed(self.words(None).into()),
         }
     }
 
     pub(super) fn ending_in(self, refused: Refused) -> Failure {
         let awaits_other_node = self.errors.iter().any(may_pass);
         let reason = self.words(Some(refused.reason));
-        Refused { reason, awaits_other_node, ..refused }.into()
+        self.failed(Refused { reason, awaits_other_node, ..refused }.into())
+    }
+
+    fn failed(&self, reason: Failure) -> Failure {
+        Failed { reason, is_in_doubt: self.is_in_doubt }.into()
     }
 
     fn words(&self, last: Option<String>) -> String {
         let mut reasons = Vec::from_iter(self.errors.iter().map(ToString::to_string).chain(last));
         // Loops only report a reason that has changed.
         reasons.sort();
-        let (text, separator) = match &reasons[..] {
-            [reason] => (reason.clone(), ". "),
-            _ => (format!("no node could answer:\n  {}", reasons.join("\n  ")), "\n"),
-        };
-        if self.is_in_doubt { text + separator + DOUBT } else { text }
+        match &reasons[..] {
+            [reason] => reason.clone(),
+            _ => format!("no node could answer:\n  {}", reasons.join("\n  ")),
+        }
     }
 }
 
