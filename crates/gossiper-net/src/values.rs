@@ -12,11 +12,14 @@ use gossiper_member::store::is_damage;
 use crate::Gossiper;
 use crate::follow::{Begin, Follower};
 use crate::storage::now;
-use crate::subscription::Message;
+use crate::subscription::{Message, MessageId};
 use crate::topic::{PublishError, Sent, Topic, check_key};
 
 /// How many changes of one removal may wait for the disk. Other publishers wait behind them.
 const CHANGES_AT_ONCE: usize = 256;
+
+/// The version and the id of a change. Of two changes of a key, the one with the higher rank wins.
+type Rank = (u64, MessageId);
 
 /// A node's view of a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -299,6 +302,30 @@ impl Topic {
             (self.gossiper.0.log.clone(), self.name.clone(), prefix.to_owned());
         let next = move |key: &str| log.next_key_with_prefix(&topic, &prefix, key);
         iter::successors(next(after), move |key| next(key))
+    }
+
+    /// The version and the id of a key's value or tombstone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn newest_change(&self, key: &str) -> Option<Rank> {
+        let (version, id) = self.gossiper.0.log.newest_change(&self.name, key)?;
+        Some((version.0, MessageId(id)))
+    }
+
+    /// The first `limit` keys with a tombstone that begin with a prefix, after a key. A key has no version and id if it has
+    /// expired, or if other nodes may soon forget its removal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tombstones(
+        &self,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Vec<(Arc<str>, Option<Rank>)> {
+        let found = self.gossiper.0.log.tombstones(&self.name, prefix, after, limit).into_iter();
+        found
+            .map(|(key, rank)| (key, rank.map(|(version, id)| (version.0, MessageId(id)))))
+            .collect()
     }
 
     /// Yields the newest value of each key, then [`Live`](crate::Update::Live), and then the changes.

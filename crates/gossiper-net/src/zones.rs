@@ -8,10 +8,13 @@ use gossiper_member::cluster::members::Members;
 use gossiper_member::format::record::AUDITS;
 use gossiper_member::node::{AUDITED_MAX, Input};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::run::Command;
 use crate::{Gossiper, MessageId};
+
+/// How often a wait for a change looks whether its key has a newer one.
+const NEWER_POLL: Duration = Duration::from_millis(100);
 
 /// Which members and which zones have a message.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -52,7 +55,21 @@ impl Gossiper {
         zones: usize,
         time: Duration,
     ) -> ZoneReach {
-        let at = self.wait_for_holders(id, count, zones, time).await;
+        self.reach_or_newer(id, || None, count, zones, time).await
+    }
+
+    /// Like [`reach_zones`](Self::reach_zones), for a change of a key. A member also counts if it has a change that `newer`
+    /// has named. Retention can remove a replaced change before it has reached anyone.
+    #[doc(hidden)]
+    pub async fn reach_or_newer(
+        &self,
+        id: MessageId,
+        newer: impl Fn() -> Option<MessageId>,
+        count: usize,
+        zones: usize,
+        time: Duration,
+    ) -> ZoneReach {
+        let at = self.wait_for_holders(id, newer, count, zones, time).await;
         self.0.links.with_members(|members| reach_of(members, &at))
     }
 
@@ -70,7 +87,7 @@ impl Gossiper {
         time: Duration,
     ) -> Option<ZoneReach> {
         let asking = async {
-            let at = self.wait_for_holders(*ids.iter().max()?, count, zones, time).await;
+            let at = self.wait_for_holders(*ids.iter().max()?, || None, count, zones, time).await;
             for &holder in &at {
                 if !self.has_all(holder, ids).await {
                     return None;
@@ -100,10 +117,11 @@ impl Gossiper {
         true
     }
 
-    /// The members that have stored a message, once they are enough or `time` has passed.
+    /// The members that have stored a message or a `newer` one, once they are enough or `time` has passed.
     async fn wait_for_holders(
         &self,
         id: MessageId,
+        newer: impl Fn() -> Option<MessageId>,
         count: usize,
         zones: usize,
         time: Duration,
@@ -113,12 +131,30 @@ impl Gossiper {
         let peers_suffice = zones == 0 || links.with_members(connected_zones) >= zones;
         let asked = if peers_suffice { count } else { usize::MAX };
         let (holders_in, mut holders) = mpsc::unbounded_channel();
-        let ask = Command::Input(Input::Ask { id: id.0, count: asked, holders: holders_in }, None);
-        let (mut at, mut reached) = (BTreeSet::<NodeId>::new(), BTreeSet::new());
-        let asking = async {
-            if self.command(ask).is_err() {
-                return;
+        let ask = |id: MessageId, holders| {
+            let question = Input::Ask { id: id.0, count: asked, holders };
+            // If the node has shut down, the channel closes.
+            _ = self.command(Command::Input(question, None));
+        };
+        let same_channel = holders_in.downgrade();
+        ask(id, holders_in);
+        // The node repeats each question until the wait ends. The pauses double, so a busy key causes only a few questions.
+        let asking_about_newer = async {
+            let (mut last, mut pause) = (id, NEWER_POLL);
+            loop {
+                if let Some(newest) = newer().filter(|newest| *newest != last)
+                    && let Some(holders) = same_channel.upgrade()
+                {
+                    ask(newest, holders);
+                    sleep(pause).await;
+                    (last, pause) = (newest, 2 * pause);
+                } else {
+                    sleep(NEWER_POLL).await;
+                }
             }
+        };
+        let (mut at, mut reached) = (BTreeSet::<NodeId>::new(), BTreeSet::new());
+        let counting = async {
             while (at.len() < count || reached.len() < zones)
                 && let Some(holder) = holders.recv().await
             {
@@ -131,7 +167,11 @@ impl Gossiper {
                 }
             }
         };
-        _ = timeout(time, asking).await;
+        tokio::select! {
+            biased;
+            _ = timeout(time, counting) => {}
+            () = asking_about_newer => {}
+        }
         at
     }
 }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::changes::StoredChange;
 use crate::rollout::Revision;
 use crate::{KeyEntry, Message, Unknown, is_default};
 
@@ -64,6 +65,9 @@ pub struct Keys<T = KeyEntry> {
     pub keys: Vec<T>,
     pub more: bool,
     pub next: String,
+    /// The removed keys in the page's range, if the request has asked for them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tombstones: Vec<StoredChange>,
 }
 
 /// A page of a key's changes, newest first.

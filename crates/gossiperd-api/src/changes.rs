@@ -14,6 +14,31 @@ pub const BATCH_LINES_MAX: usize = 10_000;
 /// The largest body of such a batch.
 pub const BATCH_BYTES_MAX: usize = 16 << 20;
 
+const FAILED_AFTER: &str = "has failed after ";
+
+/// With this request header, a node waits for replication beyond the default time only while enough members are up. It is a
+/// header, because older nodes may ignore it.
+pub const WAIT_WHILE_UP: (&str, &str) = ("gossiper-wait", "while-up");
+
+/// The words with which a refusal says how much of its batch is stored. Clients read them, so they must stay.
+pub fn failed_after(stored: usize, all: usize) -> String {
+    format!("{FAILED_AFTER}{stored} of {all}")
+}
+
+/// Whether the reason for a refusal says that a part of the batch is stored.
+pub fn is_partly_stored(reason: &str) -> bool {
+    let count = |rest: &str| rest.split_once(" of ")?.0.parse::<usize>().ok();
+    reason.split(FAILED_AFTER).skip(1).filter_map(count).any(|stored| stored > 0)
+}
+
+/// Names a change that a node has stored. It is a tombstone in a list of keys, or a line of a request with `verify=true`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct StoredChange {
+    pub key: String,
+    pub id: String,
+    pub version: u64,
+}
+
 /// A line of an export is such a change, too.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

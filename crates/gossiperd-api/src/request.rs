@@ -15,6 +15,18 @@ pub struct Publishing {
     pub timeout: Option<String>,
 }
 
+/// Changes several keys.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Changing {
+    pub reach: Option<NonZeroUsize>,
+    pub zones: Option<NonZeroUsize>,
+    pub timeout: Option<String>,
+    /// The lines name [earlier changes](crate::changes::StoredChange), and the node only waits for their replication.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub verify: bool,
+}
+
 /// Sets or removes a key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -47,6 +59,9 @@ pub struct KeyListing {
     pub contains: String,
     #[serde(default, skip_serializing_if = "is_default")]
     pub prefix: String,
+    /// Also lists the removals. Releases up to 0.11.0 refuse this parameter.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tombstones: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -14,6 +14,7 @@ mod keys;
 mod membership;
 mod node;
 mod publish;
+mod reach;
 mod readers;
 mod revisions;
 mod rollout;

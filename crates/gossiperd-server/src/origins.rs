@@ -7,7 +7,7 @@ use url::Url;
 
 const METHODS: &str = "GET, POST, PUT, DELETE";
 /// With the conditional headers, a page gets the node's refusal instead of the browser's.
-const HEADERS: &str = "Authorization, Cache-Control, Content-Encoding, Content-Type, \
+const HEADERS: &str = "Authorization, Cache-Control, Content-Encoding, Content-Type, Gossiper-Wait, \
                        Idempotency-Key, Idempotency-Offset, If-Match, If-None-Match, Last-Event-ID";
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Gossiper-Features, Gossiper-Id, Gossiper-Members, Gossiper-Members-Up, Gossiper-Status, \

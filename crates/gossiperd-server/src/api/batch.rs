@@ -1,22 +1,20 @@
 //! Publishes one message per line.
 
-use std::pin::pin;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use futures_util::{FutureExt as _, StreamExt as _, stream};
-use gossiper_net::{Gossiper, MessageId, PublishError, Topic, ZoneReach};
+use gossiper_net::{Gossiper, MessageId, PublishError, Topic};
 use gossiperd_api::PAYLOAD_MAX;
 use gossiperd_api::answer::Batch;
-use gossiperd_api::changes::BATCH_LINES_MAX as LINES_MAX;
+use gossiperd_api::changes::{BATCH_LINES_MAX as LINES_MAX, failed_after};
 use gossiperd_api::request::Publishing;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::extract::{IdempotencyKey, Metered, One, Params, Topics};
-use super::publish::Wait;
+use super::reach::{Awaited, QUESTIONS_MAX, Wait};
 use crate::headers::check_lines;
 use crate::refusal::{Refusal, bad, too_large, unavailable};
 use crate::upload::{BODY_MAX, Payload};
@@ -25,13 +23,9 @@ use crate::upload::{BODY_MAX, Payload};
 const LINE_BYTES: usize = 400;
 /// The internal topic with the hash of each batch that has an idempotency key.
 const BATCHES: &str = "\0batches";
-/// How many messages the node asks other members about at a time. It is a guess.
-const QUESTIONS_MAX: usize = 256;
-/// How long, at most, the questions about each message of a large batch wait for the cheaper ones. It is a guess.
-const HEAD_START: Duration = Duration::from_millis(100);
 /// The memory of a question about one message. It is a guess.
 const QUESTION_BYTES: usize = 512;
-/// How long to wait for room in the node's queue, and at least for its answer. It is a guess.
+/// How long to wait for room in the node's queue. It is a guess.
 const PAUSE: Duration = Duration::from_millis(10);
 
 pub(super) async fn publish(
@@ -56,7 +50,7 @@ pub(super) async fn publish(
     // Waiting for other nodes must not keep the body in memory.
     drop(body);
     let ids = store(&topic, key.as_deref(), offset.unwrap_or(0), lines).await?;
-    Ok(answer(&gossiper, &exchange, ids, wait, StatusCode::CREATED).await)
+    Ok(answer(&gossiper, &exchange, Awaited { ids, keys: None }, wait, StatusCode::CREATED).await)
 }
 
 /// Reserves the memory for the answer to a batch, and `more` bytes.
@@ -85,16 +79,16 @@ pub(super) type Answer = (StatusCode, Json<Batch>);
 pub(super) async fn answer(
     gossiper: &Gossiper,
     exchange: &Metered,
-    ids: Vec<MessageId>,
+    awaited: Awaited,
     wait: Option<Wait>,
     mut status: StatusCode,
 ) -> Answer {
     let reached = match wait {
-        Some(wait) => exchange.lend_response(reach(gossiper, &ids, wait)).await,
+        Some(wait) => exchange.lend_response(wait.reach(gossiper, &awaited)).await,
         None => None,
     };
     let mut answer =
-        Batch { ids: ids.iter().map(ToString::to_string).collect(), ..Batch::default() };
+        Batch { ids: awaited.ids.iter().map(ToString::to_string).collect(), ..Batch::default() };
     if let Some((wait, reach)) = wait.zip(reached) {
         if !wait.is_met_by(&reach) {
             status = StatusCode::ACCEPTED;
@@ -150,49 +144,18 @@ async fn store(
             Err(error) => return Err(unavailable(format!("line {number}: {error}"))),
         }
     }
-    let mut ids = Vec::with_capacity(receipts.len());
-    for receipt in receipts {
-        ids.push(receipt.await?.id());
-    }
-    Ok(ids)
-}
-
-/// Returns the reach of the first message that too few nodes or zones have, or else of the last one.
-///
-/// Usually, the same members have all messages, and a few questions show that. The questions about each message run beside
-/// those, because they also succeed if the members have different parts, or if a packet gets lost.
-async fn reach(gossiper: &Gossiper, ids: &[MessageId], wait: Wait) -> Option<ZoneReach> {
-    let start = Instant::now();
-    if ids.len() <= QUESTIONS_MAX {
-        return reach_of_each(gossiper, ids, wait, start).await;
-    }
-    let mut common = pin!(gossiper.common_reach(ids, wait.count, wait.zones, wait.time).fuse());
-    if let Ok(Some(reach)) = timeout(HEAD_START.min(wait.time / 10), &mut common).await {
-        return Some(reach);
-    }
-    tokio::select! {
-        Some(reach) = common => Some(reach),
-        reach = reach_of_each(gossiper, ids, wait, start) => reach,
-    }
-}
-
-/// Messages can overtake each other on the way, so the last one doesn't stand for the others. The time counts from `start`.
-async fn reach_of_each(
-    gossiper: &Gossiper,
-    ids: &[MessageId],
-    wait: Wait,
-    start: Instant,
-) -> Option<ZoneReach> {
-    let ask = |id| {
-        let time = wait.time.saturating_sub(start.elapsed()).max(PAUSE);
-        gossiper.reach_zones(id, wait.count, wait.zones, time)
-    };
-    let (mut answers, mut last) =
-        (stream::iter(ids.iter().copied()).map(ask).buffered(QUESTIONS_MAX), None);
-    while let Some(reach) = answers.next().await {
-        if !wait.is_met_by(last.insert(reach)) {
-            break;
+    let (mut ids, mut failure) = (Vec::with_capacity(receipts.len()), None);
+    for (receipt, number) in receipts.into_iter().zip(1_usize..) {
+        match receipt.await {
+            Ok(sent) => ids.push(sent.id()),
+            Err(error) => _ = failure.get_or_insert((number, error)),
         }
     }
-    last
+    let Some((number, error)) = failure else { return Ok(ids) };
+    let mut refusal = Refusal::from(error);
+    if !ids.is_empty() {
+        let extent = failed_after(ids.len(), lines.len());
+        refusal.reason = format!("line {number} {extent} messages: {}", refusal.reason);
+    }
+    Err(refusal)
 }

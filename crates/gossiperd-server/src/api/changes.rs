@@ -10,11 +10,11 @@ use std::time::Duration;
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use futures_util::future::join_all;
 use gossiper_net::{Enqueued, Gossiper, MessageId, PublishError, Topic};
-use gossiperd_api::changes::{BATCH_LINES_MAX, KeyChange};
-use gossiperd_api::request::Publishing;
+use gossiperd_api::changes::{BATCH_LINES_MAX, KeyChange, StoredChange, failed_after};
+use gossiperd_api::request::{Changing, Publishing};
 use gossiperd_api::{Code, PAYLOAD_MAX};
 use tokio::sync::{RwLock, RwLockWriteGuard};
 use tokio::time::timeout;
@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::batch::{Answer, answer, reserve};
 use super::blocking;
 use super::extract::{IdempotencyKey, Metered, One, Params, Topics};
-use super::publish::Wait;
+use super::reach::{Awaited, ChangedKey, Wait};
 use crate::refusal::{Refusal, bad, too_large, unavailable};
 use crate::upload::{BODY_MAX, Payload};
 
@@ -50,31 +50,68 @@ impl InFlight {
     }
 }
 
+#[expect(clippy::too_many_arguments, reason = "they are axum's extractors")]
 pub(super) async fn write(
     State(gossiper): State<Gossiper>,
     Topics(One { topic, .. }): Topics<One>,
-    Params(params): Params<Publishing>,
+    Params(Changing { reach, zones, timeout, verify }): Params<Changing>,
     IdempotencyKey(request): IdempotencyKey,
     Extension(in_flight): Extension<InFlight>,
     exchange: Metered,
+    headers: HeaderMap,
     Payload(body): Payload<BODY_MAX>,
 ) -> Result<Answer, Refusal> {
-    let wait = Wait::of(&params)?;
+    let wait = Wait::of(&Publishing { reach, zones, timeout })?;
+    let wait = wait.map(|wait| wait.with_headers(&headers));
+    if verify {
+        let wait = wait.ok_or_else(|| bad("verify: also give reach or zones"))?;
+        reserve(&gossiper, &exchange, &body, Some(wait), body.len()).await?;
+        let (ids, keys) = blocking(move || parse_stored(&body)).await??;
+        exchange.try_grow(keys.iter().map(|it| memory_of(&it.key)).sum())?;
+        let awaited = Awaited { ids, keys: Some((topic, keys)) };
+        return Ok(answer(&gossiper, &exchange, awaited, Some(wait), StatusCode::OK).await);
+    }
     let bytes = lines(&body).take(BATCH_LINES_MAX).map(|it| it.len() + WRITE_BYTES).sum();
     let (node, reserved) = (gossiper.clone(), exchange.clone());
     // The server drops a handler whose client has left, but not this task.
     let task = tokio::spawn(async move {
         reserve(&node, &reserved, &body, wait, GROUP_BYTES.min(bytes)).await?;
         let reader = topic.clone();
-        let lines = blocking(move || check(&reader, &body)).await??;
+        let mut lines = blocking(move || check(&reader, &body)).await??;
+        if wait.is_some() {
+            reserved.try_grow(lines.iter().map(|line| memory_of(&line.key)).sum())?;
+        }
         let _writing = in_flight
             .0
             .try_read()
             .map_err(|_| unavailable("the node is stopping, so nothing was changed"))?;
-        store(&topic, request.as_deref(), lines).await
+        let ids = store(&topic, request.as_deref(), &lines).await?;
+        lines.sort_unstable_by_key(|line| line.number);
+        let keys = lines.into_iter().map(|line| ChangedKey { key: line.key, version: None });
+        Ok::<_, Refusal>(Awaited { ids, keys: Some((topic, keys.collect())) })
     });
-    let ids = task.await.map_err(unavailable)??;
-    Ok(answer(&gossiper, &exchange, ids, wait, StatusCode::OK).await)
+    let awaited = task.await.map_err(unavailable)??;
+    Ok(answer(&gossiper, &exchange, awaited, wait, StatusCode::OK).await)
+}
+
+/// The memory that a key takes while its request waits for other nodes.
+fn memory_of(key: &str) -> usize {
+    size_of::<ChangedKey>() + key.len()
+}
+
+/// Reads the body of a request with `verify=true`.
+fn parse_stored(body: &[u8]) -> Result<(Vec<MessageId>, Vec<ChangedKey>), Refusal> {
+    let parse = |(json, number)| {
+        let at = |reason: &str| format!("line {number}: {reason:.200}");
+        if number > BATCH_LINES_MAX {
+            return Err(too_large(at(&format!("a batch has at most {BATCH_LINES_MAX} lines"))));
+        }
+        let StoredChange { key, id, version } =
+            serde_json::from_slice(json).map_err(|error| bad(at(&error.to_string())))?;
+        let id: MessageId = id.parse().map_err(|_| bad(at("id isn't the id of a change")))?;
+        Ok((id, ChangedKey { key, version: Some(version) }))
+    };
+    lines(body).zip(1_usize..).map(parse).collect()
 }
 
 fn lines(body: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -84,6 +121,7 @@ fn lines(body: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// A valid line. Its value is decoded again when it is written, so that the batch isn't in memory twice.
 struct Line {
     number: usize,
+    key: String,
     json: Bytes,
     turn: Turn,
 }
@@ -152,7 +190,7 @@ fn check(topic: &Topic, body: &Bytes) -> Result<Vec<Line>, Refusal> {
             Some(_) => Turn::Value,
             None => Turn::Removal,
         };
-        all.push(Line { number, json: body.slice_ref(json), turn });
+        all.push(Line { number, key, json: body.slice_ref(json), turn });
     }
     all.sort_by_key(|it| it.turn);
     Ok(all)
@@ -162,7 +200,7 @@ fn check(topic: &Topic, body: &Bytes) -> Result<Vec<Line>, Refusal> {
 async fn store(
     topic: &Topic,
     request: Option<&str>,
-    lines: Vec<Line>,
+    lines: &[Line],
 ) -> Result<Vec<MessageId>, Refusal> {
     let (mut ids, mut bytes) = (Vec::with_capacity(lines.len()), 0);
     let groups = Vec::from_iter(lines.chunk_by(|last, next| {
@@ -195,10 +233,11 @@ async fn store(
 }
 
 fn refuse(line: &Line, error: PublishError, stored: usize, all: usize) -> Refusal {
-    let key = Change::parse(&line.json).expect("the line was checked").key;
+    let key = &line.key;
     let reason = format!(
-        "line {}, for the key {key:?}, has failed after {stored} of {all} changes: {error}",
-        line.number
+        "line {}, for the key {key:?}, {} changes: {error}",
+        line.number,
+        failed_after(stored, all)
     );
     let mut refusal = Refusal::from(error);
     // A client would repeat a 503 at another node, where the condition may still hold.

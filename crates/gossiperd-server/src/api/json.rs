@@ -31,6 +31,10 @@ impl<T> Page<T> {
         Self { items: Vec::new(), limit: limit.unwrap_or(PAGE).min(PAGE_MAX), bytes: 0 }
     }
 
+    pub(super) fn limit(&self) -> usize {
+        self.limit
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.items.len() >= self.limit || self.bytes >= PAGE_BYTES
     }

@@ -1,13 +1,15 @@
 //! The newest value of each key.
 
+use std::io;
 use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use gossiper_net::{Damaged, Edit, Gossiper, PublishError};
+use gossiper_net::{Damaged, Edit, Gossiper, Message, PublishError, Topic};
 use gossiperd_api::answer::{Keys, RemovedKeys};
+use gossiperd_api::changes::StoredChange;
 use gossiperd_api::request::{Editing, KeyListing, Prefix, Publishing};
 use gossiperd_api::{Code, DamagedKey, KeyEntry, PAYLOAD_MAX};
 use serde::Deserialize;
@@ -17,7 +19,8 @@ use super::building;
 use super::conditions::{instead_of_value, restrict, tagged, unmet};
 use super::extract::{IdempotencyKey, Metered, Nothing, One, Params, Segments, Topics, duration};
 use super::json::{PAGE_MEMORY, Page};
-use super::publish::{Wait, answer};
+use super::publish::answer;
+use super::reach::Wait;
 use super::search::Search;
 use crate::refusal::{Refusal, bad, not_found};
 use crate::upload::Payload;
@@ -51,7 +54,9 @@ pub(super) async fn set(
         None => edit.set(value).await,
     };
     match written.map(|sent| sent.id()) {
-        Ok(id) => Ok(tagged(answer(&gossiper, id, wait, StatusCode::OK).await, id)),
+        Ok(id) => {
+            Ok(tagged(answer(&gossiper, id, Some((topic, key)), wait, StatusCode::OK).await, id))
+        }
         Err(error) => refuse(error),
     }
 }
@@ -77,7 +82,9 @@ pub(super) async fn remove(
         None => edit.remove().await,
     };
     match removed {
-        Ok(sent) => Ok(answer(&gossiper, sent.id(), wait, StatusCode::OK).await),
+        Ok(sent) => {
+            Ok(answer(&gossiper, sent.id(), Some((topic, key)), wait, StatusCode::OK).await)
+        }
         Err(error) => refuse(error),
     }
 }
@@ -152,13 +159,27 @@ pub(super) async fn remove_prefix(
 
 pub(super) async fn list(
     Topics(One { topic, .. }): Topics<One>,
-    Params(KeyListing { after, limit, contains, prefix }): Params<KeyListing>,
+    Params(KeyListing { after, limit, contains, prefix, tombstones }): Params<KeyListing>,
     exchange: Metered,
 ) -> Result<Json<Keys>, Refusal> {
+    if tombstones && !contains.is_empty() {
+        return Err(bad("give only one of tombstones and contains"));
+    }
     let read = move || {
-        let (mut page, mut entries) =
-            (Page::new(limit), topic.entries_with_prefix(&prefix, &after));
+        let mut page = Page::new(limit);
         let (mut search, mut last, mut is_repairing) = (Search::new(&contains), None, false);
+        let (mut removals, end) = match tombstones {
+            true => next_removals(&topic, &prefix, &after, page.limit().max(1)),
+            false => (Vec::new(), None),
+        };
+        let is_within = |entry: &io::Result<Message>| {
+            let key = match entry {
+                Ok(entry) => entry.key.as_deref(),
+                Err(error) => Damaged::of(error).map(|damaged| &*damaged.key),
+            };
+            end.as_deref().is_none_or(|end| key <= Some(end))
+        };
+        let mut entries = topic.entries_with_prefix(&prefix, &after).take_while(is_within);
         while !page.is_full()
             && !search.is_over()
             && let Some(entry) = entries.next()
@@ -179,11 +200,32 @@ pub(super) async fn list(
                 }
             };
         }
-        let next = last.as_deref().unwrap_or(&after);
-        let answer = Keys { keys: page.items, more: entries.next().is_some(), next: next.into() };
+        // The page ends where its values or its tombstones are cut off, whichever comes first.
+        let last = last.as_deref().unwrap_or(&after);
+        let cut = entries.next().map(|_| last).or(end.as_deref());
+        removals.retain(|removal| cut.is_none_or(|cut| *removal.key <= *cut));
+        let next = cut.unwrap_or(last.max(removals.last().map_or("", |it| &it.key))).into();
+        let answer = Keys { keys: page.items, more: cut.is_some(), next, tombstones: removals };
         (Ok(Json(answer)), is_repairing)
     };
     Ok(repaired(exchange, PAGE_MEMORY, read).await??)
+}
+
+/// Returns the removals among the next `limit` tombstones. If more tombstones may follow, it also returns the key at which the
+/// page must end.
+fn next_removals(
+    topic: &Topic,
+    prefix: &str,
+    after: &str,
+    limit: usize,
+) -> (Vec<StoredChange>, Option<String>) {
+    let tombstones = topic.tombstones(prefix, after, limit);
+    let end = tombstones.get(limit - 1).map(|(key, _)| key.to_string());
+    let removals = tombstones.into_iter().filter_map(|(key, rank)| {
+        let (version, id) = rank?;
+        Some(StoredChange { key: key.to_string(), id: id.to_string(), version })
+    });
+    (removals.collect(), end)
 }
 
 /// Repeats `read` for as long as it says that the node expects the copy of a damaged value.

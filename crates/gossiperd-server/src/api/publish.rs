@@ -1,8 +1,6 @@
 //! Publishes a message, and waits for other nodes to store it.
 
 use std::fmt::Write as _;
-use std::num::NonZeroUsize;
-use std::time::Duration;
 
 use axum::Json;
 use axum::body::{Body, Bytes};
@@ -14,33 +12,11 @@ use gossiperd_api::PAYLOAD_MAX;
 use gossiperd_api::answer::Sent;
 use gossiperd_api::request::Publishing;
 
-use super::extract::{IdempotencyKey, One, Params, Topics, duration};
+use super::extract::{IdempotencyKey, One, Params, Topics};
+use super::reach::{Awaited, Wait};
 use crate::headers::IDEMPOTENCY_OFFSET;
 use crate::refusal::{Refusal, bad};
 use crate::upload::Payload;
-
-/// How long a request waits for other nodes, unless it says something else.
-const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// For how many nodes and zones a request waits, and how long.
-#[derive(Clone, Copy)]
-pub(super) struct Wait {
-    pub(super) count: usize,
-    pub(super) zones: usize,
-    pub(super) time: Duration,
-}
-
-impl Wait {
-    pub(super) fn is_met_by(self, reach: &ZoneReach) -> bool {
-        reach.at.len() >= self.count && reach.zones.len() >= self.zones
-    }
-
-    pub(super) fn of(params: &Publishing) -> Result<Option<Self>, Refusal> {
-        let time = duration("timeout", params.timeout.as_deref())?.unwrap_or(TIMEOUT);
-        let [count, zones] = [params.reach, params.zones].map(|it| it.map_or(0, NonZeroUsize::get));
-        Ok((count > 0 || zones > 0).then_some(Self { count, zones, time }))
-    }
-}
 
 pub(super) async fn publish(
     State(gossiper): State<Gossiper>,
@@ -57,7 +33,7 @@ pub(super) async fn publish(
     }
     let wait = Wait::of(&params)?;
     let id = publish_to(&topic, key, payload).await?;
-    Ok(answer(&gossiper, id, wait, StatusCode::CREATED).await)
+    Ok(answer(&gossiper, id, None, wait, StatusCode::CREATED).await)
 }
 
 pub(super) async fn publish_to(
@@ -86,18 +62,23 @@ pub(super) fn json_response(status: StatusCode, mut headers: HeaderMap, json: By
     response
 }
 
-/// Answers for a message that this node has stored.
+/// Answers for a message that this node has stored. If the message is a change, `key` has its topic and its key.
 pub(super) async fn answer(
     gossiper: &Gossiper,
     id: MessageId,
+    key: Option<(Topic, String)>,
     wait: Option<Wait>,
     success: StatusCode,
 ) -> Response {
     let Some(wait) = wait else {
         return json_response(success, HeaderMap::new(), id_json(id));
     };
+    let awaited = match key {
+        Some((topic, key)) => Awaited::change(topic, key, id),
+        None => Awaited { ids: vec![id], keys: None },
+    };
     // Requests that don't wait shouldn't pay for the size of this future.
-    let reach = Box::pin(gossiper.reach_zones(id, wait.count, wait.zones, wait.time)).await;
+    let reach = Box::pin(wait.reach(gossiper, &awaited)).await.unwrap_or_default();
     // The message is stored either way, and reaches the others later.
     let status = if wait.is_met_by(&reach) { success } else { StatusCode::ACCEPTED };
     (status, Json(reach_json(id, reach))).into_response()

@@ -138,7 +138,8 @@ pub(super) async fn files(
             page.push(&archive.message(&file)?);
             next = file.key;
         }
-        Ok(Json(Keys { keys: page.items, more: files.next().is_some(), next }))
+        let more = files.next().is_some();
+        Ok(Json(Keys { keys: page.items, more, next, tombstones: Vec::new() }))
     };
     building(exchange.0, PAGE_MEMORY, read).await?
 }

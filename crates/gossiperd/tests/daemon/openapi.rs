@@ -88,6 +88,8 @@ impl Description {
                 "status" => "status=false".into(),
                 "prefix" if it["required"] != true => "prefix=".into(),
                 "conditional" => "conditional=false".into(),
+                "verify" => "verify=false".into(),
+                "tombstones" => "tombstones=true".into(),
                 "from" => "from=start".into(),
                 name => format!("{name}={{topic}}"),
             }

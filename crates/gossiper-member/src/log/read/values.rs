@@ -10,13 +10,19 @@ use super::feed::start_of;
 use crate::format::meaning::{CLEARED_MAX, Draft, YEAR_MS};
 use crate::log::index::Index;
 use crate::log::index::age::Needed;
-use crate::log::index::keys::{Key, Keys};
+use crate::log::index::keys::{EndReason, Key, Keys, Tombstone};
 use crate::log::index::topic::Topic;
 use crate::log::{Found, Log};
 use crate::model::numbers::{Position, Version};
 use crate::model::progress::Progress;
 use crate::model::ranges::stream_of;
 use crate::model::time::{LogTime, TOLERANCE_MS, WallTime};
+
+/// A list leaves out a removal this long before nodes may forget it. That is longer than a command waits for replication.
+const FORGOTTEN_SOON_MS: i64 = 15 * 60 * 1_000;
+
+/// Of two changes of a key, the one with the higher rank wins at every node.
+type Rank = (Version, RumorId);
 
 /// The contents of a topic.
 #[derive(Clone, Debug)]
@@ -94,6 +100,40 @@ impl Log {
         let index = self.lock();
         let (key, _) = index.keys(topic)?.values(start_of(prefix, Some(after))).next()?;
         key.starts_with(prefix).then(|| key.clone())
+    }
+
+    /// The rank of a key's value or tombstone.
+    pub fn newest_change(&self, topic: &str, key: &str) -> Option<Rank> {
+        let index = self.lock();
+        let (version, id) = index.keys(topic)?.get(key)?.change().rank(&index.messages);
+        Some((version, id?))
+    }
+
+    /// The first `limit` tombstones after a key, among the keys that begin with a prefix.
+    ///
+    /// Only a removal that all nodes still keep has a rank. The other tombstones count toward the limit, so that a topic
+    /// full of expired keys doesn't hold the lock for long.
+    pub fn tombstones(
+        &self,
+        topic: &str,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Vec<(Arc<str>, Option<Rank>)> {
+        let now = self.sources().log_time();
+        let index = self.lock();
+        let Some(keys) = index.keys(topic) else { return Vec::new() };
+        let rank = |Tombstone { change, reason, .. }: &Tombstone| {
+            let is_kept = match change.needed {
+                Needed::Through(second) => second.start() - now > FORGOTTEN_SOON_MS,
+                Needed::Indefinitely => true,
+            };
+            let (version, id) = change.rank(&index.messages);
+            (is_kept && *reason == EndReason::Removed).then_some((version, id?))
+        };
+        let all = keys.tombstones(start_of(prefix, Some(after)));
+        let within = all.take_while(|(key, _)| key.starts_with(prefix)).take(limit);
+        within.map(|(key, tombstone)| (key.into(), rank(tombstone))).collect()
     }
 
     /// The version that a change of a key must beat.

@@ -1,0 +1,145 @@
+//! Waits until enough members have stored a write.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use axum::http::HeaderMap;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use gossiper_net::{Gossiper, MessageId, Topic, ZoneReach};
+use gossiperd_api::changes::WAIT_WHILE_UP;
+use gossiperd_api::request::Publishing;
+use tokio::time::{sleep, timeout};
+
+use super::extract::duration;
+use crate::refusal::Refusal;
+
+/// How long a request waits for other nodes, unless it says something else.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// How many messages the node asks other members about at a time. It is a guess.
+pub(super) const QUESTIONS_MAX: usize = 256;
+/// How long, at most, the questions about each message of a large batch wait for the cheaper ones. It is a guess.
+const HEAD_START: Duration = Duration::from_millis(100);
+/// A question waits at least this long for its answers. It is a guess.
+const ANSWER_TIME_MIN: Duration = Duration::from_millis(10);
+/// How often a wait looks whether enough members are up. If they aren't, the remaining members get this long to answer.
+const MEMBERS_POLL: Duration = Duration::from_millis(500);
+
+/// For how many nodes and zones a request waits, and how long.
+#[derive(Clone, Copy)]
+pub(super) struct Wait {
+    count: usize,
+    zones: usize,
+    time: Duration,
+    /// After [`TIMEOUT`], the wait ends as soon as too few members are up.
+    is_while_up: bool,
+}
+
+/// The messages of a request.
+pub(super) struct Awaited {
+    pub(super) ids: Vec<MessageId>,
+    /// If the messages are changes: their topic, and a key for each id.
+    pub(super) keys: Option<(Topic, Vec<ChangedKey>)>,
+}
+
+/// The key of a change. A member that has a newer change of the key counts as having this change.
+pub(super) struct ChangedKey {
+    pub(super) key: String,
+    /// `None` if this node has stored the change, so that the key's newest change here can't be older.
+    pub(super) version: Option<u64>,
+}
+
+impl Awaited {
+    /// One change that this node has stored.
+    pub(super) fn change(topic: Topic, key: String, id: MessageId) -> Self {
+        Self { ids: vec![id], keys: Some((topic, vec![ChangedKey { key, version: None }])) }
+    }
+
+    /// The change that has replaced the message with this index.
+    fn newer(&self, index: usize) -> Option<MessageId> {
+        let (topic, keys) = self.keys.as_ref()?;
+        let (id, ChangedKey { key, version }) = (self.ids[index], &keys[index]);
+        let newest = topic.newest_change(key)?;
+        version.is_none_or(|version| newest > (version, id)).then_some(newest.1)
+    }
+}
+
+impl Wait {
+    pub(super) fn of(params: &Publishing) -> Result<Option<Self>, Refusal> {
+        let time = duration("timeout", params.timeout.as_deref())?.unwrap_or(TIMEOUT);
+        let [count, zones] = [params.reach, params.zones].map(|it| it.map_or(0, NonZeroUsize::get));
+        Ok((count > 0 || zones > 0).then_some(Self { count, zones, time, is_while_up: false }))
+    }
+
+    /// Applies the header [`WAIT_WHILE_UP`].
+    pub(super) fn with_headers(self, headers: &HeaderMap) -> Self {
+        let (name, value) = WAIT_WHILE_UP;
+        Self { is_while_up: headers.get(name).is_some_and(|given| given == value), ..self }
+    }
+
+    pub(super) fn is_met_by(self, reach: &ZoneReach) -> bool {
+        reach.at.len() >= self.count && reach.zones.len() >= self.zones
+    }
+
+    /// Returns the reach of the first message that too few nodes or zones have, or else of the last one.
+    pub(super) async fn reach(self, gossiper: &Gossiper, awaited: &Awaited) -> Option<ZoneReach> {
+        tokio::select! {
+            biased;
+            reach = self.reach_of_all(gossiper, awaited) => return reach,
+            () = self.until_too_few_are_up(gossiper), if self.is_while_up => {}
+        }
+        Self { time: MEMBERS_POLL, ..self }.reach_of_all(gossiper, awaited).await
+    }
+
+    async fn until_too_few_are_up(self, gossiper: &Gossiper) {
+        let are_enough_up = || {
+            let up = Vec::from_iter(gossiper.members().into_iter().filter(|it| it.is_connected));
+            let zones = BTreeSet::from_iter(up.iter().filter_map(|it| it.zone.as_ref()));
+            up.len() >= self.count && zones.len() >= self.zones
+        };
+        sleep(TIMEOUT).await;
+        while are_enough_up() {
+            sleep(MEMBERS_POLL).await;
+        }
+    }
+
+    /// Usually, the same members have all messages, and a few questions show that. The questions about each message run beside
+    /// those, because they also succeed if the members have different parts or newer changes, or if a packet gets lost.
+    async fn reach_of_all(self, gossiper: &Gossiper, awaited: &Awaited) -> Option<ZoneReach> {
+        let (start, ids) = (Instant::now(), &awaited.ids);
+        if ids.len() <= QUESTIONS_MAX {
+            return self.reach_of_each(gossiper, awaited, start).await;
+        }
+        let mut common = pin!(gossiper.common_reach(ids, self.count, self.zones, self.time).fuse());
+        if let Ok(Some(reach)) = timeout(HEAD_START.min(self.time / 10), &mut common).await {
+            return Some(reach);
+        }
+        tokio::select! {
+            Some(reach) = common => Some(reach),
+            reach = self.reach_of_each(gossiper, awaited, start) => reach,
+        }
+    }
+
+    /// Messages can overtake each other on the way, so the last one doesn't stand for the others. The time counts from `start`.
+    async fn reach_of_each(
+        self,
+        gossiper: &Gossiper,
+        awaited: &Awaited,
+        start: Instant,
+    ) -> Option<ZoneReach> {
+        let ask = |index: usize| {
+            let time = self.time.saturating_sub(start.elapsed()).max(ANSWER_TIME_MIN);
+            let newer = move || awaited.newer(index);
+            gossiper.reach_or_newer(awaited.ids[index], newer, self.count, self.zones, time)
+        };
+        let mut answers = stream::iter(0..awaited.ids.len()).map(ask).buffered(QUESTIONS_MAX);
+        let mut last = None;
+        while let Some(reach) = answers.next().await {
+            if !self.is_met_by(last.insert(reach)) {
+                break;
+            }
+        }
+        last
+    }
+}
