@@ -58,7 +58,8 @@ impl<'a> Write<'a> {
             let key = HeaderValue::try_from(key);
             let key = key.map_err(|_| "--idempotency-key has a control character")?;
             request = request.header("idempotency-key", key);
-        } else if node.has_several_nodes() {
+        } else if conditional || node.has_several_nodes() {
+            // A proxy may send a PUT or a DELETE again. Without a key, the first attempt would make the condition false.
             request = request.header("idempotency-key", idempotency_key()?);
         }
         let feature = self.idempotency_key.map(|_| CONDITIONS);
