@@ -1,5 +1,7 @@
 //! Shows how far long work has come: as a bar on a terminal, and in a last sentence after Ctrl-C.
 
+mod terminal;
+
 use std::io::{self, IsTerminal as _};
 use std::mem;
 use std::sync::Mutex;
@@ -11,10 +13,13 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use self::terminal::NarrowStderr;
 use crate::Failure;
 
 /// Work that ends sooner shows no bar. After that, the bar's clock is redrawn this often.
 const TICK: Duration = Duration::from_millis(500);
+/// This is indicatif's default.
+const FRAMES_PER_SECOND: u8 = 20;
 
 /// The state that the thread for signals reads.
 struct Farewell {
@@ -103,7 +108,14 @@ impl Drop for Progress {
 
 async fn reveal(bar: ProgressBar) {
     sleep(TICK).await;
-    bar.set_draw_target(ProgressDrawTarget::stderr());
+    // A terminal such as `TERM=dumb` can't redraw a line.
+    if ProgressDrawTarget::stderr().is_hidden() {
+        return;
+    }
+    bar.set_draw_target(ProgressDrawTarget::term_like_with_hz(
+        Box::new(NarrowStderr),
+        FRAMES_PER_SECOND,
+    ));
     loop {
         bar.tick();
         sleep(TICK).await;
