@@ -1,11 +1,15 @@
 //! Reads the lists that a node sends page by page.
 
+use std::collections::{BTreeSet, HashMap};
+use std::ops::Bound::{Excluded, Unbounded};
+
 use gossiperd_api::KeyEntry;
 use gossiperd_api::answer::{KeyHistory, Keys, Pinned, Topic, Topics};
+use gossiperd_api::changes::StoredChange;
 use gossiperd_api::request::{KeyListing, Paging, TopicListing};
-use reqwest::Method;
+use reqwest::{Method, StatusCode};
 
-use crate::remote::Remote;
+use crate::remote::{Remote, refusal};
 use crate::{Failure, warn_if_stale};
 
 /// The most items that a node puts on a page.
@@ -16,20 +20,94 @@ pub async fn each_key(
     node: &Remote,
     topic: &str,
     prefix: &str,
-    mut visit: impl FnMut(&KeyEntry) -> Result<(), Failure>,
+    visit: impl FnMut(&KeyEntry) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let mut query = KeyListing { limit: LIMIT, prefix: prefix.into(), ..KeyListing::default() };
-    let mut has_warned = false;
-    loop {
-        let request = node.request(Method::GET, &["v1", "topics", topic, "keys"])?;
-        let page: Keys = node.call(request.query(&query)).await?;
-        has_warned = has_warned || warn_if_stale(node);
-        // Version 0.4 sends all keys.
-        page.keys.iter().filter(|it| it.key().starts_with(prefix)).try_for_each(&mut visit)?;
-        if !page.more {
-            return Ok(());
+    KeyList::new(node, topic, false).read_prefix(prefix, visit).await
+}
+
+/// Reads a topic's values, and collects the tombstones between them.
+pub struct KeyList<'a> {
+    node: &'a Remote,
+    topic: &'a str,
+    wants_tombstones: bool,
+    /// `None` once a node has turned out to be too old to list them.
+    tombstones: Option<Vec<StoredChange>>,
+}
+
+impl<'a> KeyList<'a> {
+    pub fn new(node: &'a Remote, topic: &'a str, wants_tombstones: bool) -> Self {
+        Self { node, topic, wants_tombstones, tombstones: Some(Vec::new()) }
+    }
+
+    pub fn topic(&self) -> &'a str {
+        self.topic
+    }
+
+    /// The wanted tombstones of all pages, unless a node was too old to list them.
+    pub fn into_tombstones(self) -> Option<Vec<StoredChange>> {
+        self.tombstones
+    }
+
+    /// See [`each_key`].
+    pub async fn read_prefix(
+        &mut self,
+        prefix: &str,
+        mut visit: impl FnMut(&KeyEntry) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let (mut after, mut has_warned) = (String::new(), false);
+        loop {
+            let page = self.page(prefix, after).await?;
+            has_warned = has_warned || warn_if_stale(self.node);
+            // Version 0.4 sends all keys.
+            page.keys.iter().filter(|it| it.key().starts_with(prefix)).try_for_each(&mut visit)?;
+            if !page.more {
+                return Ok(());
+            }
+            after = page.next;
         }
-        query.after = page.next;
+    }
+
+    /// Returns the entries of those of these keys that have a value. It skips the pages between them.
+    pub async fn read_keys(
+        &mut self,
+        keys: &BTreeSet<&str>,
+    ) -> Result<HashMap<String, KeyEntry>, Failure> {
+        let (mut entries, mut next) = (HashMap::new(), String::new());
+        while let Some(key) = keys.range::<str, _>((Excluded(&*next), Unbounded)).next() {
+            // A page begins after a key, and each key sorts after its own beginning.
+            let beginning = &key[..key.char_indices().last().map_or(0, |(at, _)| at)];
+            let page = self.page("", beginning.max(&next).into()).await?;
+            let wanted = page.keys.into_iter().filter(|entry| keys.contains(entry.key()));
+            entries.extend(wanted.map(|entry| (entry.key().to_owned(), entry)));
+            if !page.more {
+                break;
+            }
+            next = page.next;
+        }
+        Ok(entries)
+    }
+
+    async fn page(&mut self, prefix: &str, after: String) -> Result<Keys, Failure> {
+        let mut query =
+            KeyListing { limit: LIMIT, prefix: prefix.into(), after, ..KeyListing::default() };
+        loop {
+            query.tombstones = self.wants_tombstones && self.tombstones.is_some();
+            let request = self.node.request(Method::GET, &["v1", "topics", self.topic, "keys"])?;
+            match self.node.call::<Keys>(request.query(&query)).await {
+                Ok(mut page) => {
+                    if let Some(tombstones) = &mut self.tombstones {
+                        tombstones.append(&mut page.tombstones);
+                    }
+                    return Ok(page);
+                }
+                Err(error)
+                    if query.tombstones && refusal(&error) == Some(StatusCode::BAD_REQUEST) =>
+                {
+                    self.tombstones = None;
+                }
+                Err(error) => return Err(error),
+            }
+        }
     }
 }
 

@@ -26,7 +26,8 @@ use self::answer::Expected;
 use self::credentials::Token;
 use self::errors::{Misses, cause};
 pub use self::errors::{
-    code, is_in_doubt, keep_doubt, may_be_rotating, may_pass, not_a_node, reason, refusal,
+    add_doubt, code, explain, is_in_doubt, keep_doubt, may_be_rotating, may_pass, not_a_node,
+    reason, refusal,
 };
 use self::failover::Choice;
 use self::node::Node;
@@ -177,12 +178,14 @@ impl Remote {
         self.exchange(&call, None).await?.json()
     }
 
-    /// Like [`Self::call`], for a write that changes nothing, such as an empty batch.
+    /// Like [`Self::call_patiently`], for a write that changes nothing, such as an empty batch.
     pub async fn call_harmless<T: DeserializeOwned>(
         &self,
         request: RequestBuilder,
+        work_max: Duration,
     ) -> Result<T, Failure> {
-        let call = Call { is_harmless: true, ..Call::new(request, Expected::json::<T>())? };
+        let call =
+            Call { is_harmless: true, work_max, ..Call::new(request, Expected::json::<T>())? };
         self.exchange(&call, None).await?.json()
     }
 

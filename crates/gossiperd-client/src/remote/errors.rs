@@ -4,6 +4,7 @@ use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
+use gossiperd_api::changes::is_partly_stored;
 use gossiperd_api::{Code, ErrorBody};
 use humantime::format_duration;
 use reqwest::header::LOCATION;
@@ -94,11 +95,18 @@ pub fn is_in_doubt(error: &Failure) -> bool {
 
 /// Returns the `last` error of a write that a caller has retried, with the doubt of an `earlier` error.
 pub fn keep_doubt(earlier: &Failure, last: Failure) -> Failure {
-    if is_in_doubt(earlier) && !is_in_doubt(&last) {
-        Failed { reason: last, is_in_doubt: true }.into()
-    } else {
-        last
-    }
+    if is_in_doubt(earlier) { add_doubt(last) } else { last }
+}
+
+/// Returns the same error, which now says that the write may still take effect.
+pub fn add_doubt(error: Failure) -> Failure {
+    let reason = error.downcast::<Failed>().map_or_else(|other| other, |failed| failed.reason);
+    Failed { reason, is_in_doubt: true }.into()
+}
+
+/// Puts a caller's words around the reason for an error. The doubt stays its last sentence, but its status is lost.
+pub fn explain(error: &Failure, words: impl FnOnce(&Failure) -> String) -> Failure {
+    Failed { reason: words(reason(error)).into(), is_in_doubt: is_in_doubt(error) }.into()
 }
 
 /// Whether the status says "not now", or "not here". Another node would only replicate a write back to a full one.
@@ -180,7 +188,8 @@ impl Misses {
         }
     }
 
-    pub(super) fn ending_in(self, refused: Refused) -> Failure {
+    pub(super) fn ending_in(mut self, refused: Refused) -> Failure {
+        self.is_in_doubt |= !self.is_harmless && is_partly_stored(&refused.reason);
         let awaits_other_node = self.errors.iter().any(may_pass);
         let reason = self.words(Some(refused.reason));
         self.failed(Refused { reason, awaits_other_node, ..refused }.into())

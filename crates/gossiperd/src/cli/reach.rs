@@ -22,6 +22,17 @@ impl ReachArgs {
     pub(crate) fn waits(self) -> bool {
         self.nodes.is_some() || self.zones.is_some()
     }
+
+    /// Whether it is too little that one node lists a change.
+    pub(crate) fn needs_proof(self) -> bool {
+        self.nodes.is_some_and(|nodes| nodes > 1) || self.zones.is_some()
+    }
+
+    /// The flags, for a command that this one advises.
+    pub(crate) fn flags(self) -> Vec<String> {
+        let nodes = self.nodes.map(|nodes| format!("--reach={nodes}"));
+        nodes.into_iter().chain(self.zones.map(|zones| format!("--zones={zones}"))).collect()
+    }
 }
 
 impl From<ReachArgs> for Reach {

@@ -1,37 +1,36 @@
 //! Writes any number of changes of one topic, for `import`, `upload`, `rollback`, `republish`, and `remove --prefix`.
 //!
 //! Changes that fit one batch travel in one batch, so that a cancelled command leaves no mixture of old and new keys.
-//! Other changes travel in smaller batches, one after another. `batches/queue.rs` decides what each request carries.
+//! Other changes travel in smaller batches, one after another. `batches/queue.rs` decides what each request carries, and
+//! `batches/reach.rs` has the rules for `--reach` and `--zones`.
 
 mod queue;
+mod reach;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use gossiperd_api::Code;
 use gossiperd_api::answer::Batch;
 use gossiperd_api::changes::{BATCH_BYTES_MAX, BATCH_LINES_MAX};
-use gossiperd_api::cluster::Members;
-use gossiperd_api::request::Publishing;
 use gossiperd_api::rollout::report::Stamp;
-use gossiperd_client::remote::{Remote, code, idempotency_key, is_in_doubt, may_pass, refusal};
-use gossiperd_client::write::Write;
-use reqwest::header::CONTENT_TYPE;
+use gossiperd_api::{Code, KeyEntry};
+use gossiperd_client::pages::KeyList;
+use gossiperd_client::remote::{
+    Remote, add_doubt, code, explain, idempotency_key, is_in_doubt, keep_doubt, may_pass, reason,
+    refusal,
+};
+use gossiperd_client::write::{Condition, Write};
 use reqwest::{Method, StatusCode};
 use tokio::time::Instant;
 
 use self::queue::{Part, Queue, line};
+pub(super) use self::reach::Earlier;
 use super::applied::Written;
+use super::check_reach;
 use super::progress::{Progress, if_interrupted};
-use super::{REACH_TIME, check_reach};
 use crate::Failure;
 use crate::cli::ReachArgs;
-
-/// A batch may wait [`REACH_TIME`] once more for each part of this size, which allows for 50 kbit/s between the nodes.
-const BYTES_PER_REACH_TIME: usize = 32 << 10;
-/// A node also gives a request's body this long to arrive.
-const REACH_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// The settings that a command's writes share, and the sentences for its user.
 pub(super) struct Job<'a> {
@@ -50,7 +49,8 @@ pub(super) struct Job<'a> {
     pub(super) is_one_revision: bool,
     /// Whether a change whose condition doesn't hold is left out. Otherwise, such a change stops the job.
     pub(super) skips_conflicts: bool,
-    /// The moment from which the TTLs count. Without one, each TTL starts with its write.
+    /// The moment from which the TTLs count. Without one, each TTL starts with its write. With one, each write needs a
+    /// condition, because only that keeps a later request from storing the change again.
     pub(super) ttl_start: Option<Instant>,
 }
 
@@ -87,17 +87,17 @@ impl<'a> Job<'a> {
         mut on_stored: impl FnMut(&[Written]),
     ) -> Result<Vec<Written>, Failure> {
         let (total, Self { place, advice, .. }) = (writes.len(), self);
-        // An idempotency key costs the nodes a third more CPU time, so only conflicts and failover get one.
-        let needs_key = self.skips_conflicts || self.node.has_several_nodes();
+        // An idempotency key costs the nodes a third more CPU time, so only failover gets one.
         let mut run = Run {
             job: self,
             queue: Queue::new(writes),
-            request_key: needs_key.then(idempotency_key).transpose()?,
+            request_key: self.node.has_several_nodes().then(idempotency_key).transpose()?,
             is_in_doubt: false,
             can_reach: total <= 1 || self.can_reach().await,
             risk: self.risk,
             written: Vec::new(),
             skipped: 0,
+            overtaken: BTreeSet::new(),
         };
         // A mistake in `--reach` or `--zones` then costs only one change.
         if !run.can_reach && run.may_divide() {
@@ -117,16 +117,34 @@ impl<'a> Job<'a> {
                     self.warn_of_failover(&left);
                 }
             }
-            outcome
-                .map_err(|error| format!("stopped {}: {error}\n{advice}", extent(run.done())))?;
+            if let Err(error) = outcome {
+                let error = if run.is_in_doubt { add_doubt(error) } else { error };
+                let extent = extent(run.done());
+                return Err(explain(&error, |reason| {
+                    format!("stopped {extent}: {reason}\n{advice}")
+                }));
+            }
         }
         if_interrupted(format!("interrupted after all {total} changes in {place} were stored"));
+        if self.reach.needs_proof() && !run.overtaken.is_empty() {
+            let earlier = self.newest_changes(&run.overtaken).await;
+            let stopped = |error| format!("stopped {}: {error}\n{advice}", extent(total));
+            self.verify(&earlier.map_err(stopped)?).await?;
+        }
         Ok(run.written)
     }
 
-    /// The fewest nodes that can satisfy the job's reach, if it has one.
-    fn nodes_wanted(&self) -> Option<usize> {
-        self.reach.nodes.max(self.reach.zones.map(usize::from))
+    async fn newest_changes(&self, keys: &BTreeSet<&str>) -> Result<Earlier, Failure> {
+        let (mut list, mut earlier) =
+            (KeyList::new(self.node, self.topic, true), Earlier::default());
+        for entry in list.read_keys(keys).await?.values() {
+            match entry {
+                KeyEntry::Value(value) => earlier.add_value(value),
+                KeyEntry::Damaged(damaged) => return Err(damaged.error.clone().into()),
+            }
+        }
+        earlier.add_tombstones(list.into_tombstones(), |key| keys.contains(key));
+        Ok(earlier)
     }
 
     /// Without a reach, only the node that the job has left may have its earlier changes.
@@ -145,24 +163,11 @@ impl<'a> Job<'a> {
         let fails = async |bytes| {
             let path = ["v1", "topics", self.topic, "keys"];
             let Ok(request) = self.node.request(Method::POST, &path) else { return true };
-            let answer = self.node.call_harmless::<Batch>(request.body(vec![b' '; bytes])).await;
+            let request = request.body(vec![b' '; bytes]);
+            let answer = self.node.call_harmless::<Batch>(request, Duration::ZERO).await;
             answer.is_err_and(|error| may_pass(&error))
         };
         !fails(1).await && fails(bytes).await && !fails(1).await
-    }
-
-    /// Whether enough nodes and zones are up for the job's reach. If the node doesn't tell, the first write will.
-    async fn can_reach(&self) -> bool {
-        let ReachArgs { nodes, zones } = self.reach;
-        let Some(zones) = zones else {
-            return self.node.status().is_none_or(|it| it.members_up >= nodes.unwrap_or(0) as u64);
-        };
-        let list =
-            async { self.node.call(self.node.request(Method::GET, &["v1", "members"])?).await };
-        let Ok::<_, Failure>(Members { mut members, .. }) = list.await else { return true };
-        members.retain(|member| member.connected);
-        let zones_up = BTreeSet::from_iter(members.iter().filter_map(|it| it.zone.as_ref()));
-        members.len() >= nodes.unwrap_or(0) && zones_up.len() >= zones.get()
     }
 }
 
@@ -171,9 +176,9 @@ struct Run<'a> {
     job: &'a Job<'a>,
     queue: Queue<'a>,
     /// The idempotency key. A node compares it for each of the topic's keys separately, so it fits any division of the
-    /// changes. It also tells the stored part of a batch with a conflict from the changes of others.
+    /// changes.
     request_key: Option<String>,
-    /// A batch has failed after a node may have stored it.
+    /// A request has failed after a node may have stored it.
     is_in_doubt: bool,
     /// See [`Job::can_reach`].
     can_reach: bool,
@@ -181,6 +186,8 @@ struct Run<'a> {
     risk: Option<&'a str>,
     written: Vec<Written>,
     skipped: usize,
+    /// The keys whose conditions have failed. Their newer changes stand in for those of the job, and must have its reach.
+    overtaken: BTreeSet<&'a str>,
 }
 
 impl<'a> Run<'a> {
@@ -192,19 +199,13 @@ impl<'a> Run<'a> {
         !self.job.is_one_revision || self.queue.is_divided()
     }
 
-    /// How long the node may wait for other nodes to store a batch, if its default is too short. Waiting longer is
-    /// useless while too few members are up.
-    fn reach_time(&self, bytes: usize) -> Option<Duration> {
-        let (node, wanted) = (self.job.node, self.job.nodes_wanted()?);
-        let are_up =
-            self.can_reach && node.status().is_none_or(|it| it.members_up >= wanted as u64);
-        let parts = (bytes / BYTES_PER_REACH_TIME) as u32;
-        (are_up && parts > 0).then(|| REACH_TIME_MAX.min(REACH_TIME * (1 + parts)))
-    }
-
     async fn send_next(&mut self) -> Result<(), Failure> {
         let age = self.job.ttl_start.map(|start| start.elapsed()).unwrap_or_default();
         let part = self.queue.next_part(age);
+        // A node refuses an idempotency key that comes again with a shorter TTL.
+        if self.job.ttl_start.is_some() && self.request_key.is_some() {
+            self.request_key = Some(idempotency_key()?);
+        }
         if self.queue.is_divided() {
             self.warn(&format!(
                 "a request has at most {BATCH_LINES_MAX} changes and {} MiB, so the keys are written in several requests",
@@ -232,12 +233,11 @@ impl<'a> Run<'a> {
             }
             Err(error) => error,
         };
-        self.is_in_doubt |= is_in_doubt(&error);
-        let status = refusal(&error);
-        if !is_in_doubt(&error) && status != Some(StatusCode::CONFLICT) {
-            self.queue.on_nothing_stored();
+        if self.may_skip(&error) {
+            return self.drop_conflicts(count).await.map_err(|last| keep_doubt(&error, last));
         }
-        match status {
+        self.is_in_doubt |= is_in_doubt(&error);
+        match refusal(&error) {
             // Releases up to 0.6.0 have the path, but not the method.
             Some(StatusCode::METHOD_NOT_ALLOWED) => {
                 self.warn(&format!(
@@ -249,11 +249,11 @@ impl<'a> Run<'a> {
             // A proxy has a size limit, or the link is too slow. Both answers come before any change.
             Some(StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_TIMEOUT) => {
                 self.warn(&format!(
-                    "the request with all changes is too large ({error}), so the keys are written in several requests"
+                    "the request with all changes is too large ({}), so the keys are written in several requests",
+                    reason(&error)
                 ));
                 self.queue.limit_bytes(bytes / 2);
             }
-            _ if self.may_skip(&error) => self.queue.on_conflict(count),
             _ if may_pass(&error) && self.may_divide() && self.job.is_too_large(bytes).await => {
                 self.queue.limit_bytes(bytes / 2);
             }
@@ -262,16 +262,48 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
+    /// Reads the keys of a refused batch again, and drops the changes whose conditions no longer hold.
+    async fn drop_conflicts(&mut self, count: usize) -> Result<(), Failure> {
+        let keys = self.queue.keys().take(count).collect();
+        let entries = KeyList::new(self.job.node, self.job.topic, false).read_keys(&keys).await?;
+        let may_hold = |write: &Write<'_>| match (write.condition, entries.get(write.key)) {
+            (Some(Condition::Matches(id)), Some(KeyEntry::Value(now))) => now.id == id.to_string(),
+            (Some(Condition::Matches(_)), now) => now.is_some(),
+            (Some(Condition::Absent), now) => now.is_none(),
+            (None, _) => true,
+        };
+        for write in self.queue.on_conflict(count, may_hold) {
+            self.overtaken.insert(write.key);
+            match entries.get(write.key) {
+                // The node may have stored a part of the batch before the conflict.
+                Some(KeyEntry::Value(now)) if Some(now.bytes()?) == write.value => {
+                    self.written.push(Written::present(now));
+                }
+                _ => self.skipped += 1,
+            }
+        }
+        Ok(())
+    }
+
     async fn send_singles(&mut self, writes: Vec<Write<'a>>) -> Result<(), Failure> {
         let changes = Vec::from_iter(writes.iter().map(|write| (write.key, write.value.is_none())));
         let answers = join_all(writes.into_iter().map(|write| self.send_single(write))).await;
-        let skipped_before = self.skipped;
+        let (skipped_before, mut failure) = (self.skipped, None);
         for ((key, is_removal), answer) in changes.into_iter().zip(answers) {
             match answer {
                 Ok(id) => self.written.push(written(key, is_removal, id)),
-                Err(error) if self.may_skip(&error) => self.skipped += 1,
-                Err(error) => return Err(format!("the key {key:?}: {error}").into()),
+                Err(error) if self.may_skip(&error) => {
+                    self.overtaken.insert(key);
+                    self.skipped += 1;
+                }
+                Err(error) => {
+                    self.is_in_doubt |= is_in_doubt(&error);
+                    failure.get_or_insert_with(|| format!("the key {key:?}: {}", reason(&error)));
+                }
             }
+        }
+        if let Some(failure) = failure {
+            return Err(failure.into());
         }
         if self.skipped == skipped_before {
             self.can_reach = true;
@@ -301,13 +333,8 @@ impl<'a> Run<'a> {
 
     /// The answer has an id for each of the `count` lines.
     async fn post(&self, count: usize, body: Vec<u8>) -> Result<Batch, Failure> {
-        let Job { node, topic, reach, .. } = *self.job;
-        let timeout = self.reach_time(body.len()).map(|time| format!("{}s", time.as_secs()));
-        let mut request = node
-            .request(Method::POST, &["v1", "topics", topic, "keys"])?
-            .query(&Publishing { timeout, ..gossiperd_api::Reach::from(reach).query()? })
-            .header(CONTENT_TYPE, "application/x-ndjson")
-            .body(body);
+        let (node, time) = (self.job.node, self.job.reach_time(body.len()));
+        let mut request = self.job.batch_request(body, time.filter(|_| self.can_reach), false)?;
         if let Some(key) = &self.request_key {
             request = request.header("idempotency-key", key);
         }

@@ -7,15 +7,15 @@ use gossiperd_api::answer::RemovedKeys;
 use gossiperd_api::request::Prefix;
 use gossiperd_api::rollout::command;
 use gossiperd_api::{KeyEntry, PAYLOAD_MAX};
-use gossiperd_client::pages::each_key;
-use gossiperd_client::remote::{Remote, refusal};
+use gossiperd_client::pages::KeyList;
+use gossiperd_client::remote::{Remote, explain, refusal};
 use gossiperd_client::write::{Condition, Write};
 use gossiperd_client::{note, warn_if_stale};
 use gossiperd_process::output::print;
 use reqwest::{Method, StatusCode};
 
 use super::applied::{self, Waiter, Written};
-use super::batches::{Job, PARTIAL_ROLLOUT};
+use super::batches::{Earlier, Job, PARTIAL_ROLLOUT};
 use super::edits::Outdated;
 use super::lines::{byte_order_mark, unreadable};
 use super::progress::{Progress, if_interrupted};
@@ -141,10 +141,14 @@ async fn remove_prefix(
         keys.push(entry.key().to_owned());
         Ok(())
     };
-    each_key(node, topic, prefix, collect).await?;
+    let (mut list, mut earlier) =
+        (KeyList::new(node, topic, reach.needs_proof()), Earlier::default());
+    list.read_prefix(prefix, collect).await?;
+    earlier.add_tombstones(list.into_tombstones(), |_| true);
     applied::check_count(waiter.as_ref(), keys.len())?;
     let removals = keys.iter().map(|key| Write::new(topic, key, reach)).collect();
     let written = job.write_all(removals, |_| {}).await?;
+    job.verify(&earlier).await?;
     drop(progress);
     print(keys.len().to_string())?;
     applied::wait(waiter, written).await
@@ -171,6 +175,6 @@ async fn remove_at_node(
     match refusal(&error) {
         Some(StatusCode::METHOD_NOT_ALLOWED) => Ok(None),
         Some(status) if !status.is_server_error() => Err(error),
-        _ => Err(format!("{error}\n{doubt}. {advice}").into()),
+        _ => Err(explain(&error, |reason| format!("{reason}\n{doubt}. {advice}"))),
     }
 }

@@ -32,6 +32,10 @@ impl<'a> Base<'a> {
         Self(export.entries().iter().map(|entry| (&*entry.key, entry)).collect())
     }
 
+    pub(super) fn has(&self, key: &str) -> bool {
+        self.0.contains_key(key)
+    }
+
     /// Whether an entry of the imported file is new, or has another value or TTL.
     pub(super) fn is_edited(&self, entry: &ExportEntry) -> bool {
         self.0.get(&*entry.key) != Some(&entry)

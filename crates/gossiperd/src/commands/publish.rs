@@ -8,7 +8,8 @@ use bytes::Bytes;
 use gossiperd_api::Reach;
 use gossiperd_api::answer::{Batch, Sent};
 use gossiperd_client::remote::{
-    Remote, idempotency_key, keep_doubt, may_be_rotating, may_pass, refusal,
+    Remote, add_doubt, explain, idempotency_key, keep_doubt, may_be_rotating, may_pass, reason,
+    refusal,
 };
 use gossiperd_client::{RETRY_PAUSE, note};
 use reqwest::header::HeaderValue;
@@ -57,7 +58,9 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
     let mut input = Lines::new(io::stdin(), args.raw)?;
     let mut done = 0;
     loop {
-        let stopped_at = move |error: Failure| format!("stopped at line {}: {error}", done + 1);
+        let stopped_at = move |error: Failure| {
+            explain(&error, |reason| format!("stopped at line {}: {reason}", done + 1))
+        };
         // The first line goes alone, so a `--reach` that can't be met publishes no more than that.
         let lines_max = if done > 0 && has_batches == Some(true) { BATCH_LINES } else { 1 };
         let lines = input.batch(lines_max).map_err(stopped_at)?;
@@ -67,7 +70,11 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
         if has_batches.is_none() {
             has_batches = Some(publisher.has_batches().await.map_err(stopped_at)?);
         }
-        let answer = publisher.send(&lines, done).await.map_err(stopped_at)?;
+        let answer = publisher.send(&lines, done).await.map_err(|error| {
+            // Releases up to 0.11.0 don't say whether they have stored other lines of the batch.
+            let is_full = refusal(&error) == Some(StatusCode::INSUFFICIENT_STORAGE);
+            stopped_at(if is_full && lines.len() > 1 { add_doubt(error) } else { error })
+        })?;
         done += lines.len();
         confirm(args.reach, answer)
             .map_err(|error| format!("stopped after line {done}: {error}"))?;
@@ -92,7 +99,8 @@ impl Publisher<'_> {
     /// was set up for it may also refuse the route.
     async fn has_batches(&self) -> Result<bool, Failure> {
         let request = self.request("batch")?.header("content-length", "0");
-        let Err(error) = self.node.call_harmless::<Batch>(request).await else { return Ok(true) };
+        let answer = self.node.call_harmless::<Batch>(request, Duration::ZERO).await;
+        let Err(error) = answer else { return Ok(true) };
         match refusal(&error) {
             // With a key, there is nothing to fall back on, and the reason matters.
             Some(StatusCode::FORBIDDEN) if self.key.is_none() => Ok(false),
@@ -132,7 +140,8 @@ impl Publisher<'_> {
                 Some((since, earlier)) => (since, keep_doubt(&earlier, error)),
                 None if is_final => return Err(error),
                 None => {
-                    note(&format!("trying again for {} seconds: {error}", RETRY_TIME.as_secs()));
+                    let (seconds, reason) = (RETRY_TIME.as_secs(), reason(&error));
+                    note(&format!("trying again for {seconds} seconds: {reason}"));
                     (Instant::now(), error)
                 }
             };

@@ -4,7 +4,7 @@
 //! keep what the cluster has lost, until it has a newer change of each key. A version is the time of day, so
 //! writing the same value again is enough.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use gossiperd_api::answer::Topic;
@@ -34,7 +34,8 @@ struct Keys {
     values: Vec<Arc<Entry>>,
     /// The keys that someone has removed. An expired key has also ended for all consumers.
     removed: BTreeSet<String>,
-    read_at: Instant,
+    /// When each value with a TTL has arrived. Its remaining time counts from then.
+    arrivals: HashMap<String, Instant>,
 }
 
 pub(crate) async fn republish(args: RepublishArgs) -> Result<(), Failure> {
@@ -116,7 +117,7 @@ async fn read(node: Arc<Remote>, topic: &str, on_key: impl Fn(usize)) -> Result<
     let options =
         Options { has_tombstones: true, first_answer_within: Some(patience), ..Options::default() };
     let mut view = View::open_at(node, vec![gossiper_net::literal(topic)], options);
-    let (mut removed, mut count) = (BTreeSet::new(), 0);
+    let (mut removed, mut arrivals, mut count) = (BTreeSet::new(), HashMap::new(), 0);
     let take = |update| {
         on_key(count);
         count += 1;
@@ -124,7 +125,12 @@ async fn read(node: Arc<Remote>, topic: &str, on_key: impl Fn(usize)) -> Result<
             Update::Removed(removal) if removal.id.is_some() && !removal.is_expiry() => {
                 removed.insert(removal.key);
             }
-            Update::Set(entry) => _ = removed.remove(&entry.key),
+            Update::Set(entry) | Update::Renewed(entry) => {
+                removed.remove(&entry.key);
+                if entry.time_left().is_some() {
+                    arrivals.insert(entry.key.clone(), Instant::now());
+                }
+            }
             Update::Damaged { key, .. } => {
                 return Err(
                     format!("{key:?} is damaged: use another node, or set the key again").into()
@@ -138,15 +144,17 @@ async fn read(node: Arc<Remote>, topic: &str, on_key: impl Fn(usize)) -> Result<
     if view.read_until(goal, patience, take).await? < goal {
         return Err(not_caught_up("the node hasn't caught up"));
     }
-    Ok(Keys { values: view.entries().cloned().collect(), removed, read_at: Instant::now() })
+    Ok(Keys { values: view.entries().cloned().collect(), removed, arrivals })
 }
 
 /// Each write has a condition, so it undoes no change that the node has got since the keys were read. Returns
 /// how many keys have changed like that.
 async fn write(job: Job<'_>, keys: &Keys) -> Result<usize, Failure> {
+    let start = Instant::now();
+    let age = |entry: &Entry| keys.arrivals.get(&entry.key).map(|arrival| start - *arrival);
     let values = keys.values.iter().map(|entry| Write {
         value: Some(entry.value.clone()),
-        lifetime: entry.time_left(),
+        lifetime: entry.time_left().map(|left| left.saturating_sub(age(entry).unwrap_or_default())),
         condition: Some(Condition::Matches(entry.id)),
         ..Write::new(job.topic, &entry.key, job.reach)
     });
@@ -157,7 +165,6 @@ async fn write(job: Job<'_>, keys: &Keys) -> Result<usize, Failure> {
     let writes = Vec::from_iter(values.chain(removals));
     let count = writes.len();
     // A TTL ends when it would have ended.
-    let job =
-        Job { is_one_revision: false, skips_conflicts: true, ttl_start: Some(keys.read_at), ..job };
+    let job = Job { is_one_revision: false, skips_conflicts: true, ttl_start: Some(start), ..job };
     Ok(count - job.write_all(writes, |_| {}).await?.len())
 }

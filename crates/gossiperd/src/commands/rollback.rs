@@ -11,13 +11,14 @@ use gossiperd_api::rollout::change::hash;
 use gossiperd_api::rollout::command;
 use gossiperd_api::rollout::stage::{OVERRIDE_KEY, SetId};
 use gossiperd_client::note;
+use gossiperd_client::pages::KeyList;
 use gossiperd_client::remote::Remote;
 use gossiperd_client::revisions::{each_file, fetch_overview, fetch_revisions};
 use gossiperd_client::write::{Condition, Write};
 use gossiperd_process::output::print;
 
 use super::applied::{self, Waiter};
-use super::batches::{Job, PARTIAL_ROLLOUT};
+use super::batches::{Earlier, Job, PARTIAL_ROLLOUT};
 use super::progress::{Progress, if_interrupted};
 use super::rollout::connection_flags;
 use super::transfer::{describe, fetch};
@@ -43,21 +44,33 @@ fn id_of(files: &Files) -> SetId {
     SetId::of(files.iter().map(|(key, it)| (key, hash(&it.value))))
 }
 
-/// The topic's files, and the conditions under which they are unchanged. It fails unless they are this revision.
-async fn read(
-    node: &Remote,
-    topic: &str,
-    revision: &SetId,
-) -> Result<(Files, HashMap<String, Condition>), Failure> {
-    let mut conditions = HashMap::new();
+/// A topic as its node has it now.
+struct Present {
+    files: Files,
+    /// The conditions under which the files are unchanged.
+    conditions: HashMap<String, Condition>,
+    /// The changes that have led to these files.
+    changes: Earlier,
+}
+
+/// Fails unless the topic's files are this revision.
+async fn read(mut list: KeyList<'_>, revision: &SetId) -> Result<Present, Failure> {
+    let (mut conditions, mut changes) = (HashMap::new(), Earlier::default());
     let visit = |key: &str, it: &Message| {
-        conditions.extend(it.id.parse().map(|id| (key.into(), Condition::Matches(id))))
+        conditions.extend(it.id.parse().map(|id| (key.into(), Condition::Matches(id))));
+        if key != OVERRIDE_KEY {
+            changes.add_value(it);
+        }
     };
-    let (export, _) = fetch(node, topic, "", visit).await?;
+    let (export, _) = fetch(&mut list, "", visit).await?;
+    changes.add_tombstones(list.into_tombstones(), |key| key != OVERRIDE_KEY);
     let mut files =
         Files::from_iter(export.entries().iter().map(|it| (it.key.to_string(), it.clone())));
     files.remove(OVERRIDE_KEY);
-    if id_of(&files) == *revision { Ok((files, conditions)) } else { Err(Overtaken.into()) }
+    if id_of(&files) != *revision {
+        return Err(Overtaken.into());
+    }
+    Ok(Present { files, conditions, changes })
 }
 
 pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
@@ -84,7 +97,7 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
         )
         .into());
     }
-    let (present, _) = read(&node, topic, &overview.revision).await?;
+    let present = read(KeyList::new(&node, topic, false), &overview.revision).await?.files;
     let values = Vec::from_iter(wanted.iter().filter_map(|(key, it)| match present.get(key) {
         None => Some(ImportStep::Add(it.clone())),
         Some(old) => (old.value != it.value).then(|| ImportStep::Change(it.clone())),
@@ -106,10 +119,11 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     if_interrupted("interrupted before anything was changed");
     let waiter = Waiter::open(&args.wait, &args.client, topic).await?;
     applied::check_count(waiter.as_ref(), values.len() + removals.len())?;
-    let (_, conditions) = read(&node, topic, &overview.revision).await?;
+    let list = KeyList::new(&node, topic, args.reach.needs_proof());
+    let Present { conditions, mut changes, .. } = read(list, &overview.revision).await?;
     // Half a rollback is no revision, and from there, the newest good one is the one that is being undone.
-    let flags =
-        [vec!["--to".into(), target.short().into()], connection_flags(&args.client)].concat();
+    let to = vec!["--to".into(), target.short().into()];
+    let flags = [to, args.reach.flags(), connection_flags(&args.client)].concat();
     let finish = command("rollback", &[topic], &flags);
     let writes =
         Vec::from_iter(values.iter().chain(&removals).map(|step| write(&args, step, &conditions)));
@@ -117,6 +131,8 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     let risk = format!("{PARTIAL_ROLLOUT}. {advice}");
     let job = Job { risk: Some(&risk), ..Job::new(&node, topic, args.reach, &progress, &advice) };
     let written = job.write_all(writes, |_| {}).await?;
+    changes.leave_out(&written);
+    job.verify(&changes).await?;
     drop(progress);
     warn_if_isolated(&node);
     note(&format!("returned {way}"));

@@ -8,13 +8,13 @@ use std::path::Path;
 use gossiper_net::{Export, ExportEntry, ImportOptions, ImportPlan, ImportStep};
 use gossiperd_api::{KeyEntry, Message, PAYLOAD_MAX};
 use gossiperd_client::note;
-use gossiperd_client::pages::each_key;
+use gossiperd_client::pages::KeyList;
 use gossiperd_client::remote::Remote;
 use gossiperd_client::write::{Condition, Write};
 use gossiperd_process::output::{check_close, print};
 
 use super::applied::{self, Waiter, Written, repeats};
-use super::batches::{Job, PARTIAL_ROLLOUT};
+use super::batches::{Earlier, Job, PARTIAL_ROLLOUT};
 use super::edits::Base;
 use super::format::Format;
 use super::history::preview;
@@ -28,13 +28,12 @@ pub(super) const FILE_MAX: u64 = 1 << 30;
 
 /// Returns the values, and the keys whose values are damaged. `visit` gets each value's message.
 pub(super) async fn fetch(
-    node: &Remote,
-    topic: &str,
+    list: &mut KeyList<'_>,
     prefix: &str,
     mut visit: impl FnMut(&str, &Message),
 ) -> Result<(Export, Vec<String>), Failure> {
     let (mut entries, mut damaged) = (Vec::new(), Vec::new());
-    let (progress, place) = (Progress::new(), format!("the topic {topic:?}"));
+    let (progress, place) = (Progress::new(), format!("the topic {:?}", list.topic()));
     let collect = |entry: &KeyEntry| {
         progress.count_read_keys(entries.len(), &place);
         match entry {
@@ -46,7 +45,7 @@ pub(super) async fn fetch(
         }
         Ok(())
     };
-    each_key(node, topic, prefix, collect).await?;
+    list.read_prefix(prefix, collect).await?;
     Ok((entries.into_iter().collect(), damaged))
 }
 
@@ -54,7 +53,8 @@ pub(super) async fn fetch(
 pub(crate) async fn export(args: ExportArgs) -> Result<(), Failure> {
     warn_if_pattern(&args.topic);
     let node = Remote::for_reads(&args.client.target())?;
-    let (export, damaged) = fetch(&node, &args.topic, &args.prefix, |_, _| {}).await?;
+    let mut list = KeyList::new(&node, &args.topic, false);
+    let (export, damaged) = fetch(&mut list, &args.prefix, |_, _| {}).await?;
     if let Some(key) = damaged.first() {
         let advice = "export at another node, or set the key again";
         return Err(format!("nothing was exported, because {key:?} is damaged: {advice}").into());
@@ -95,15 +95,26 @@ pub(super) async fn import_keys(
     let waiter = Waiter::open(&args.wait, &args.client, &args.topic).await?;
     // Unchanged keys count, too: otherwise, a second import of a rejected file would succeed.
     let (mut awaited, mut ids) = (HashMap::new(), HashMap::new());
-    let visit = |key: &str, entry: &Message| {
-        ids.extend(entry.id.parse().map(|id| (key.to_owned(), Condition::Matches(id))));
-        awaited.insert(key.to_owned(), Written::present(entry));
-    };
-    let (present, damaged) = fetch(&node, &args.topic, &args.prefix, visit).await?;
+    let mut earlier = Earlier::default();
     let listed =
         file.entries().iter().filter(|it| base.as_ref().is_none_or(|base| base.is_edited(it)));
     let listed = HashSet::<&str>::from_iter(listed.map(|entry| &*entry.key));
-    awaited.retain(|key, _| listed.contains(key.as_str()));
+    let needs_proof = args.reach.needs_proof() && !args.dry_run;
+    let visit = |key: &str, entry: &Message| {
+        ids.extend(entry.id.parse().map(|id| (key.to_owned(), Condition::Matches(id))));
+        if listed.contains(key) {
+            awaited.insert(key.to_owned(), Written::present(entry));
+            if needs_proof {
+                earlier.add_value(entry);
+            }
+        }
+    };
+    let mut list = KeyList::new(&node, &args.topic, needs_proof && args.prune);
+    let (present, damaged) = fetch(&mut list, &args.prefix, visit).await?;
+    let in_file = HashSet::<&str>::from_iter(file.entries().iter().map(|entry| &*entry.key));
+    earlier.add_tombstones(list.into_tombstones(), |key| {
+        !in_file.contains(key) && !is_spared(key) && base.as_ref().is_none_or(|it| it.has(key))
+    });
     let options = ImportOptions::default().prefix(&args.prefix).prune(args.prune);
     let mut plan = file.plan(&present, &damaged, &options)?;
     plan.steps.retain(|step| !matches!(step, ImportStep::Remove(key) if is_spared(key)));
@@ -153,7 +164,7 @@ pub(super) async fn import_keys(
     if args.dry_run {
         plan.steps.iter().try_for_each(|step| print(description(step)))?;
     } else {
-        let written = store(&node, &args, writes, &plan, description).await?;
+        let written = store(&node, &args, writes, earlier, &plan, description).await?;
         awaited.extend(written.into_iter().map(|it| (it.key.clone(), it)));
     }
     if file.entries().is_empty() {
@@ -188,6 +199,7 @@ async fn store(
     node: &Remote,
     args: &ImportArgs,
     writes: Vec<Write<'_>>,
+    mut earlier: Earlier,
     plan: &ImportPlan,
     description: impl Fn(&ImportStep) -> String,
 ) -> Result<Vec<Written>, Failure> {
@@ -203,7 +215,11 @@ async fn store(
     };
     let advice = "It is safe to run the command again: another run makes the rest";
     let job = Job::new(node, &args.topic, args.reach, &progress, advice);
-    Job { risk: Some(PARTIAL_ROLLOUT), ..job }.write_all(writes, print_steps).await
+    let job = Job { risk: Some(PARTIAL_ROLLOUT), ..job };
+    let written = job.write_all(writes, print_steps).await?;
+    earlier.leave_out(&written);
+    job.verify(&earlier).await?;
+    Ok(written)
 }
 
 fn key_of(step: &ImportStep) -> &str {

@@ -1,6 +1,7 @@
 //! Decides which of a job's changes the next request carries. It does no I/O.
 
 use std::collections::VecDeque;
+use std::mem;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use gossiperd_client::write::{Condition, Write};
 
 /// The largest batch of a job that needs several requests. That is half of nginx's default limit, and half of what
 /// the slowest link that a node supports delivers before the node gives up on a body.
-const PART_BYTES_MAX: usize = 512 << 10;
+pub(super) const PART_BYTES_MAX: usize = 512 << 10;
 /// Single writes that are in flight together share a sync of the node's disk.
 const SINGLES_AT_ONCE: usize = 16;
 
@@ -24,16 +25,13 @@ pub(super) enum Part<'a> {
 
 /// The changes that a node has yet to store: first the values, and then the removals.
 ///
-/// A node refuses a whole batch for one false condition. So a conflict halves the number of changes in a batch, until
-/// single writes find the key, and each request without a conflict doubles that number again. A job with few
-/// conflicts thus needs few requests, and a job full of conflicts needs about one request for each key.
+/// A node refuses a whole batch for one false condition. The job then reads the batch's keys again, and sends the rest. If
+/// others write so often that this batch fails, too, each conflict halves the number of changes in a batch, down to single
+/// writes. Each request without a conflict doubles that number again.
 pub(super) struct Queue<'a> {
     writes: VecDeque<Write<'a>>,
-    /// The job's age when each of the first writes was first sent. Their TTLs count from then, because a node refuses a
-    /// retry that differs from the first attempt.
-    sent_at: VecDeque<Duration>,
-    /// How many of those writes had been sent before the present batch.
-    sent_before: usize,
+    /// The last request has had a conflict.
+    is_contended: bool,
     /// Never grows. It exceeds [`PART_BYTES_MAX`] only while one batch may still carry the whole job.
     bytes_max: usize,
     /// With 0, the next change travels alone.
@@ -45,14 +43,12 @@ impl<'a> Queue<'a> {
         writes.sort_by_key(|write| write.value.is_none());
         let may_fit = writes.len() <= BATCH_LINES_MAX;
         let bytes_max = if may_fit { BATCH_BYTES_MAX } else { PART_BYTES_MAX };
-        let sent_at = VecDeque::new();
-        Self {
-            writes: writes.into(),
-            sent_at,
-            sent_before: 0,
-            bytes_max,
-            count_max: BATCH_LINES_MAX,
-        }
+        Self { writes: writes.into(), is_contended: false, bytes_max, count_max: BATCH_LINES_MAX }
+    }
+
+    /// The keys of the changes, in their order.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &'a str> {
+        self.writes.iter().map(|write| write.key)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -73,38 +69,45 @@ impl<'a> Queue<'a> {
         }
         // The request for one key carries the value's plain bytes, so it passes limits that its JSON would exceed.
         if count > 1 {
-            self.mark_sent(count, age);
             return Part::Batch { count, body };
         }
         let is_value = self.writes[0].value.is_some();
         let next = self.writes.iter().take(if self.count_max == 0 { 1 } else { SINGLES_AT_ONCE });
         let count = next.take_while(|write| write.value.is_some() == is_value).count();
-        self.mark_sent(count, age);
-        Part::Singles(self.take(count))
+        let aged = |write| Write { lifetime: ttl(&write, age), ..write };
+        Part::Singles(self.writes.drain(..count).map(aged).collect())
     }
 
     /// Returns the changes of the batch.
     pub(super) fn on_batch_stored(&mut self, count: usize) -> Vec<Write<'a>> {
         self.on_no_conflict();
-        self.take(count)
+        self.writes.drain(..count).collect()
     }
 
     pub(super) fn on_no_conflict(&mut self) {
+        self.is_contended = false;
         self.count_max = match self.count_max {
             0 => BATCH_LINES_MAX,
             count => (2 * count).clamp(2 * SINGLES_AT_ONCE, BATCH_LINES_MAX),
         };
     }
 
-    /// One of the conditions in a batch of `count` changes doesn't hold.
-    pub(super) fn on_conflict(&mut self, count: usize) {
+    /// One of the conditions in a batch of `count` changes doesn't hold. Returns the changes that leave the queue.
+    pub(super) fn on_conflict(
+        &mut self,
+        count: usize,
+        may_hold: impl Fn(&Write<'a>) -> bool,
+    ) -> Vec<Write<'a>> {
+        let (kept, dropped): (Vec<_>, Vec<_>) = self.writes.drain(..count).partition(may_hold);
         self.limit_bytes(PART_BYTES_MAX);
-        self.count_max = if count / 2 > SINGLES_AT_ONCE { count / 2 } else { 1 };
-    }
-
-    /// No node has stored any change of the last batch, so the TTLs of its new changes go on counting down.
-    pub(super) fn on_nothing_stored(&mut self) {
-        self.sent_at.truncate(self.sent_before);
+        if mem::replace(&mut self.is_contended, true) || dropped.is_empty() {
+            self.count_max = if count / 2 > SINGLES_AT_ONCE { count / 2 } else { 1 };
+        } else if !kept.is_empty() {
+            // The keys after these haven't been read again.
+            self.count_max = kept.len();
+        }
+        kept.into_iter().rev().for_each(|write| self.writes.push_front(write));
+        dropped
     }
 
     /// The next change travels alone, to find out whether the job can go on.
@@ -121,7 +124,7 @@ impl<'a> Queue<'a> {
     fn fill_batch(&self, age: Duration) -> (usize, Vec<u8>) {
         let (mut count, mut body) = (0, Vec::new());
         for write in self.writes.iter().take(self.count_max) {
-            let line = line(write, self.ttl(count, age));
+            let line = line(write, ttl(write, age));
             if body.len() + line.len() > self.bytes_max {
                 break;
             }
@@ -130,26 +133,12 @@ impl<'a> Queue<'a> {
         }
         (count, body)
     }
+}
 
-    fn ttl(&self, index: usize, age: Duration) -> Option<Duration> {
-        let age = self.sent_at.get(index).copied().unwrap_or(age);
-        let left = self.writes[index].lifetime?.saturating_sub(age);
-        Some(Duration::from_millis(millis(left).max(1)))
-    }
-
-    fn mark_sent(&mut self, count: usize, age: Duration) {
-        self.sent_before = self.sent_at.len();
-        self.sent_at.resize(count.max(self.sent_before), age);
-    }
-
-    /// The changes must have been marked as sent.
-    fn take(&mut self, count: usize) -> Vec<Write<'a>> {
-        for index in 0..count {
-            self.writes[index].lifetime = self.ttl(index, Duration::ZERO);
-        }
-        self.sent_at.drain(..count);
-        self.writes.drain(..count).collect()
-    }
+/// What is left of a write's TTL. A TTL of 0 would remove the key.
+fn ttl(write: &Write<'_>, age: Duration) -> Option<Duration> {
+    let left = write.lifetime?.saturating_sub(age);
+    Some(Duration::from_millis(millis(left).max(1)))
 }
 
 /// A change as a line of a batch.
@@ -168,7 +157,7 @@ pub(super) fn line(write: &Write<'_>, ttl: Option<Duration>) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{HashMap, HashSet};
+    use std::collections::HashSet;
 
     use gossiperd_api::Reach;
     use proptest::prelude::*;
@@ -197,13 +186,22 @@ mod tests {
 
     /// Runs a job against a node that refuses large batches, and the changes of some keys. Each part takes 1 ms.
     fn run(writes: Vec<Write<'_>>, size_limit: usize, conflicts: &HashSet<&str>) -> Outcome {
+        run_reading(writes, size_limit, conflicts, true)
+    }
+
+    /// Unless `sees_conflicts`, other writers change the keys just after the job has read them again.
+    fn run_reading(
+        writes: Vec<Write<'_>>,
+        size_limit: usize,
+        conflicts: &HashSet<&str>,
+        sees_conflicts: bool,
+    ) -> Outcome {
         let (mut queue, mut outcome) = (Queue::new(writes), Outcome::default());
-        let (mut age, mut first_ttls) = (Duration::ZERO, HashMap::new());
+        let mut age = Duration::ZERO;
         while !queue.is_empty() {
             age += Duration::from_millis(1);
-            let mut check_ttl = |key: &str, ttl: Option<Duration>| {
-                let first = *first_ttls.entry(key.to_owned()).or_insert(HOUR - age);
-                assert!(ttl.is_none_or(|ttl| ttl == first), "{key}: {ttl:?}, not {first:?}");
+            let check_ttl = |key: &str, ttl: Option<Duration>| {
+                assert!(ttl.is_none_or(|ttl| age + ttl == HOUR), "{key}: {ttl:?} after {age:?}");
             };
             match queue.next_part(age) {
                 Part::Batch { count, body } => {
@@ -217,11 +215,11 @@ mod tests {
                     outcome.requests += 1;
                     outcome.lines += count;
                     if body.len() > size_limit {
-                        first_ttls.retain(|_, ttl| *ttl != HOUR - age);
-                        queue.on_nothing_stored();
                         queue.limit_bytes(body.len() / 2);
                     } else if lines.iter().any(|line| conflicts.contains(&*line.key)) {
-                        queue.on_conflict(count);
+                        queue.on_conflict(count, |it| {
+                            !(sees_conflicts && conflicts.contains(it.key))
+                        });
                     } else {
                         let stored = queue.on_batch_stored(count);
                         assert!(stored.iter().map(|it| it.key).eq(lines.iter().map(|it| &it.key)));
@@ -252,6 +250,7 @@ mod tests {
         fn each_change_without_a_conflict_is_stored_once_and_values_precede_removals(
             changes in prop::collection::vec((prop::option::of(0..300_usize), prop::bool::weighted(0.03)), 0..200),
             size_limit in prop_oneof![0..2_000_usize, Just(usize::MAX)],
+            sees_conflicts: bool,
         ) {
             let keys = keys(changes.len());
             let changes = Vec::from_iter(keys.iter().map(String::as_str).zip(changes));
@@ -262,7 +261,7 @@ mod tests {
                 wanted.into_iter().partition(|(_, (size, _))| size.is_some());
             let expected = Vec::from_iter(values.iter().chain(&removals).map(|(key, _)| *key));
             let conflicts = conflicts.iter().map(|(key, _)| *key).collect();
-            prop_assert_eq!(run(writes, size_limit, &conflicts).stored, expected);
+            prop_assert_eq!(run_reading(writes, size_limit, &conflicts, sees_conflicts).stored, expected);
         }
     }
 
@@ -276,12 +275,22 @@ mod tests {
     }
 
     #[test]
+    fn conflicts_that_a_second_read_finds_cost_each_batch_one_more_request() {
+        let keys = keys(4_000);
+        let conflicts = keys.iter().step_by(20).map(String::as_str).collect();
+        let writes = keys.iter().map(|key| write(key, Some(1))).collect();
+        let Outcome { requests, stored, .. } = run(writes, usize::MAX, &conflicts);
+        assert_eq!((requests, stored.len()), (2, 3_800));
+    }
+
+    #[test]
     fn the_work_grows_with_the_conflicts_and_ends_near_one_request_for_each_key() {
         let keys = keys(4_000);
         for distance in [4_000, 500, 50, 1] {
             let conflicts = keys.iter().rev().step_by(distance).map(String::as_str).collect();
             let writes = keys.iter().map(|key| write(key, None)).collect();
-            let Outcome { requests, lines, .. } = run(writes, usize::MAX, &conflicts);
+            let Outcome { requests, lines, .. } =
+                run_reading(writes, usize::MAX, &conflicts, false);
             // A conflict costs a few batches for each of the eight sizes, and two groups of single writes.
             let requests_max = (64 * conflicts.len()).min(keys.len() + 8);
             assert!(requests <= requests_max, "{distance}: {requests} requests");

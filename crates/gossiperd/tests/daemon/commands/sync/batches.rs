@@ -2,6 +2,9 @@
 //!
 //! A proxy with a small size limit lets a few hundred keys take as many batches as 100,000 keys would.
 
+mod doubt;
+mod reach;
+
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::process::ExitStatusExt as _;
@@ -21,8 +24,9 @@ use crate::support::{Api, PATIENCE};
 const SIZE_LIMIT: usize = 2_000;
 const ODD_KEYS: [&str; 5] = [".", "..", "line\n", "a\tb", "cr\r"];
 
-/// A request that changes several keys.
+/// A request, which usually changes several keys.
 struct Post {
+    head: String,
     /// It has its line break, or is empty.
     idempotency_header: String,
     body: String,
@@ -32,10 +36,22 @@ enum Reaction {
     Forward,
     Refuse(u16),
     HangUp,
+    /// The node gets the request, and then the proxy hangs up.
+    LoseAnswer,
+    /// The node gets the request twice, as from nginx after a lost answer.
+    Repeat,
 }
 
 /// Starts a proxy that asks `react` about each batch, and returns its URL.
 fn proxy(node: &Api, react: impl Fn(&Post) -> Reaction + Send + Sync + 'static) -> String {
+    proxy_for_all(node, move |post| match post.head.starts_with("POST") {
+        true => react(post),
+        false => Reaction::Forward,
+    })
+}
+
+/// Like [`proxy`], for requests of all methods.
+fn proxy_for_all(node: &Api, react: impl Fn(&Post) -> Reaction + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let (node, react) = (node.0.clone(), Arc::new(react));
@@ -54,13 +70,20 @@ fn serve(mut client: TcpStream, node: &str, react: &dyn Fn(&Post) -> Reaction) -
     let header = |name| head.split_inclusive('\n').find(|line| line.starts_with(name));
     let length = header("content-length:").map_or(0, |line| line[15..].trim().parse().unwrap());
     let body = io::read_to_string(request.take(length))?;
-    let post = Post { idempotency_header: header("idempotency-key:").unwrap_or("").into(), body };
-    match if head.starts_with("POST") { react(&post) } else { Reaction::Forward } {
-        Reaction::Forward => {
-            let mut node = TcpStream::connect(node)?;
-            let head = head.replacen("\r\n", "\r\nConnection: close\r\n", 1);
-            node.write_all((head + &post.body).as_bytes())?;
-            io::copy(&mut node, &mut client)?;
+    let idempotency_header = header("idempotency-key:").unwrap_or("").into();
+    let post = Post { head, idempotency_header, body };
+    let forward = |answer: &mut dyn io::Write| {
+        let mut node = TcpStream::connect(node)?;
+        let head = post.head.replacen("\r\n", "\r\nConnection: close\r\n", 1);
+        node.write_all((head + &post.body).as_bytes())?;
+        io::copy(&mut node, answer).map(drop)
+    };
+    match react(&post) {
+        Reaction::Forward => forward(&mut client)?,
+        Reaction::LoseAnswer => forward(&mut io::sink())?,
+        Reaction::Repeat => {
+            forward(&mut io::sink())?;
+            forward(&mut client)?;
         }
         Reaction::Refuse(status) => {
             write!(
@@ -122,6 +145,33 @@ fn ids(node: &Node) -> Vec<Value> {
 
 fn are_all_new(before: &[Value], after: &[Value]) -> bool {
     before.len() == after.len() && before.iter().zip(after).all(|(old, new)| old != new)
+}
+
+/// Fails unless these command lines include each command that has the flag.
+fn assert_covers<'a>(flag: &str, lines: impl Iterator<Item = &'a str>) {
+    let tested = Vec::from_iter(lines.filter_map(|line| line.split(' ').next()));
+    for page in include_str!("../../../../help.txt").split("$ gossiperd ").skip(2) {
+        let name = page.split(' ').next().unwrap();
+        let has_flag = page.lines().any(|line| line.trim_start().starts_with(flag));
+        assert!(!has_flag || tested.contains(&name), "add a case for `{name} {flag}`");
+    }
+}
+
+/// Gives a topic the keys `a`, `b`, and `c`, each with two changes, and writes files with edits.
+/// The result fills in a command line's `TOPIC`, and the folder of those files.
+fn prepare(cluster: &Cluster, node: &Node, topic: &str) -> impl Fn(&str) -> String + use<> {
+    let keys = |names: &[&str]| Vec::from_iter(names.iter().map(|&name| name.to_owned()));
+    let (all, fewer) = (keys(&["a", "b", "c"]), keys(&["a", "b"]));
+    for value in ["0", "1"] {
+        ok(&format!("import {topic}"), &node.api.url(), &file(&all, value));
+    }
+    cluster.write("same", &file(&all, "1"));
+    cluster.write("edited", &file(&all, "2"));
+    cluster.write("fewer", &file(&fewer, "1"));
+    fs::create_dir_all(cluster.path("folder")).unwrap();
+    fewer.iter().for_each(|name| cluster.write(&format!("folder/{name}"), "2"));
+    let (folder, topic) = (cluster.path(""), topic.to_owned());
+    move |line| line.replace("TOPIC", &topic).replace("./", &folder)
 }
 
 #[test]
@@ -235,6 +285,41 @@ fn republish_skips_only_the_keys_that_others_have_changed() {
     assert!(keys.iter().filter(|it| !it.ends_with("=old")).eq(["150=newer", "299=newer"]));
     assert_eq!(keys.len(), 299);
     assert!(ids(&node).iter().all(|id| !before.contains(id)));
+}
+
+#[test]
+fn republish_keeps_the_end_of_each_ttl_after_a_conflict() {
+    const PAUSE_MS: u64 = 1_000;
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    let lines = file(&numbered("", 300), "old").replace('}', r#","lifetime_ms":3600000}"#);
+    // With several URLs, the batches have idempotency keys.
+    for url_count in [1, 2] {
+        ok("import t", &node.api.url(), &lines);
+        let (api, ttls) = (node.api.clone(), Arc::new(Mutex::new(Vec::new())));
+        let sent_ttls = ttls.clone();
+        let url = proxy(&node.api, move |post| {
+            let last: Value = post.body.lines().last().unwrap().parse().unwrap();
+            let mut ttls = sent_ttls.lock().unwrap();
+            ttls.push((last["key"].clone(), last["lifetime_ms"].as_u64().unwrap()));
+            if ttls.len() == 1 {
+                let part = String::from_iter(post.body.split_inclusive('\n').take(100));
+                api.expect_with(200, "POST /v1/topics/t/keys", &post.idempotency_header, &part);
+                for key in (100..299).step_by(20) {
+                    api.expect(200, &format!("PUT /v1/topics/t/keys/{key}"), "newer");
+                }
+                thread::sleep(Duration::from_millis(PAUSE_MS));
+            }
+            Reaction::Forward
+        });
+        let (_, notes) = ok("republish t", &vec![url; url_count].join(","), "");
+        assert!(notes.starts_with("10 of them have changed"), "{notes}");
+        let ttls = ttls.lock().unwrap();
+        let [(first_key, first_ttl), (second_key, second_ttl)] = &ttls[..] else {
+            panic!("the conflicts cost more than one batch: {ttls:?}");
+        };
+        assert!(first_key == second_key && second_ttl + PAUSE_MS <= *first_ttl, "{ttls:?}");
+    }
 }
 
 #[test]
@@ -359,7 +444,15 @@ fn a_terminal_shows_the_progress_of_long_work() {
     command.args(["-qc", &line, "/dev/null"]).env("GOSSIPERD_URL", stalling(&node).0);
     command.env("TERM", "xterm").stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut process = Process(command.spawn().unwrap());
-    let mut frames = BufReader::new(process.0.stdout.take().unwrap()).split(b'\r');
+    let frames = BufReader::new(process.0.stdout.take().unwrap()).split(b'\r');
+    let mut frames = frames.map(|frame| String::from_utf8_lossy(&frame.unwrap()).into_owned());
     let text = " of 200 changes in the topic \"t\" (1 of 1)";
-    assert!(frames.any(|frame| String::from_utf8_lossy(&frame.unwrap()).contains(text)));
+    let frame = frames.find(|frame| frame.contains(text)).unwrap();
+    // After an echo of Ctrl-C that wraps, the command would clear the wrong line.
+    let mut parts = frame.split('\x1b');
+    let plain = parts.next().unwrap().chars().count();
+    let after_sequence =
+        |part: &str| part.chars().skip_while(|it| !it.is_alphabetic()).skip(1).count();
+    let columns = plain + parts.map(after_sequence).sum::<usize>();
+    assert!(columns + "^C".len() < 80, "{columns} columns: {frame:?}");
 }
