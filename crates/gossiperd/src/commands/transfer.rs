@@ -78,15 +78,17 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
         return Err(unchanged("the file and --base can't both be stdin".into()));
     }
     let (file, base) = (read(path)?, args.base.as_deref().map(read).transpose()?);
-    import_keys(args, file, base, |_| false).await
+    import_keys(args, file, base, |_| false, |_| Ok(())).await
 }
 
-/// The part that `upload` shares. `--prune` leaves the keys that are `spared`.
+/// The part that `upload` shares. `--prune` leaves the keys that are `spared`. `check_present` gets each key with the prefix
+/// that has a value, before anything is changed.
 pub(super) async fn import_keys(
     args: ImportArgs,
     file: Export,
     base: Option<Export>,
     is_spared: impl Fn(&str) -> bool,
+    check_present: impl Fn(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     warn_if_pattern(&args.topic);
     let node = writer(&args.client, args.reach)?;
@@ -111,6 +113,8 @@ pub(super) async fn import_keys(
     };
     let mut list = KeyList::new(&node, &args.topic, needs_proof && args.prune);
     let (present, damaged) = fetch(&mut list, &args.prefix, visit).await?;
+    let keys = present.entries().iter().map(|entry| &*entry.key);
+    keys.chain(damaged.iter().map(String::as_str)).try_for_each(check_present)?;
     let in_file = HashSet::<&str>::from_iter(file.entries().iter().map(|entry| &*entry.key));
     earlier.add_tombstones(list.into_tombstones(), |key| {
         !in_file.contains(key) && !is_spared(key) && base.as_ref().is_none_or(|it| it.has(key))

@@ -44,6 +44,19 @@ pub(crate) async fn upload(args: UploadArgs) -> Result<(), Failure> {
         let mut paths = path.match_indices('/').map(|(at, _)| &path[..at]).chain([path]);
         path.split('/').any(is_hidden) || paths.any(|it| listing.skipped.contains(it))
     };
+    // With `--prefix app`, the folder's files become keys such as `appsite.conf`, and `--prune` removes all of `app/`.
+    let meant = format!("{prefix}/");
+    let may_lack_slash = prune && !prefix.is_empty() && !prefix.ends_with('/');
+    let check_present = |key: &str| {
+        if may_lack_slash && key.starts_with(&meant) {
+            let reason = format!(
+                "--prefix {prefix:?} has no final slash, so --prune would remove {key:?} and the other keys below \
+                 {meant:?}. To replace those keys, write --prefix {meant:?}"
+            );
+            return Err(refuse(reason).into());
+        }
+        Ok(())
+    };
     let (file, base, diff, prefix) = (None, None, dry_run, prefix.clone());
     let args = ImportArgs {
         topic,
@@ -58,7 +71,7 @@ pub(crate) async fn upload(args: UploadArgs) -> Result<(), Failure> {
         wait,
         client,
     };
-    import_keys(args, entries.into_iter().collect(), None, is_spared).await
+    import_keys(args, entries.into_iter().collect(), None, is_spared, check_present).await
 }
 
 fn is_hidden(name: &str) -> bool {

@@ -119,3 +119,33 @@ fn no_diff_or_list_of_changes_shows_a_private_key_but_get_and_export_do() {
             && printed(&["export", "t"]).contains("SECRET2")
     );
 }
+
+#[test]
+fn an_upload_prunes_no_folder_whose_prefix_lacks_its_slash() {
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    let (url, folder) = (format!("--url={}", node.api.url()), cluster.path("source"));
+    fs::create_dir(&folder).unwrap();
+    cluster.write("source/new", "1");
+    for key in ["app/old", "app-dev/old", "prod-old"] {
+        set(&node, key, "1");
+    }
+    let (upload, keys) = (["upload", "t", &folder, &url], || stdout(&["keys", "t", &url], ""));
+    let before = keys();
+    for flags in [&["--prefix=app", "--prune"][..], &["--prefix=app", "--prune", "--dry-run"]] {
+        let error = error_of(&[&upload, flags].concat());
+        assert!(
+            error.contains("nothing was uploaded") && error.contains(r#"--prefix "app/""#),
+            "{error}"
+        );
+        assert_eq!(keys(), before);
+    }
+    for flags in
+        [&["--prefix=app"][..], &["--prefix=app/", "--prune"], &["--prefix=prod-", "--prune"]]
+    {
+        stdout(&[&upload, flags].concat(), "");
+    }
+    assert_eq!(keys(), ["app-dev/old=1", "app/new=1", "appnew=1", "prod-new=1"]);
+    stdout(&["import", "t", "--prefix=app", "--prune", &url], r#"{"key":"apple","payload":"1"}"#);
+    assert_eq!(keys(), ["apple=1", "prod-new=1"]);
+}
