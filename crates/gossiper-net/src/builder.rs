@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 use std::{io, panic, thread};
@@ -27,7 +28,7 @@ use crate::follow::PatternError;
 use crate::gossiper::{Gossiper, Inner};
 use crate::incoming::accept_all;
 use crate::links::{Links, Me, Timeouts};
-use crate::run::Task;
+use crate::run::{Command, Task};
 use crate::stats::Counters;
 use crate::status::Board;
 use crate::storage::{self, now, random};
@@ -294,8 +295,21 @@ impl Builder {
         // Unlike a lone task, a set also ends if the node panics.
         let mut acceptor = JoinSet::new();
         acceptor.spawn(accept_all(endpoint.clone(), gossiper.0.links.clone()));
+        let commands = gossiper.0.commands.downgrade();
         gossiper.run(async move {
-            node.await;
+            let mut node = pin!(node);
+            tokio::select! {
+                biased;
+                () = &mut node => {}
+                _ = acceptor.join_next() => {
+                    // iroh's router does the same for a node from `spawn`.
+                    tracing::error!("the node shuts down, because it can no longer listen on {listen}");
+                    if let Some(commands) = commands.upgrade() {
+                        _ = commands.send(Command::Stop { leaves: false });
+                    }
+                    node.await;
+                }
+            }
             acceptor.shutdown().await;
             release(endpoint).await;
         });
@@ -410,7 +424,7 @@ impl Builder {
         let task = Task {
             node,
             links: links.clone(),
-            committer: Committer::start(worker)?,
+            committer: Committer::start(worker, links.end_token())?,
             board: board.clone(),
             handled: Instant::now(),
         };

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use gossiper_member::log::write::commit::{Batch, GROUP_BYTES, Worker};
 use tokio::task;
+use tokio_util::sync::CancellationToken;
 
 use crate::storage::now;
 
@@ -18,12 +19,14 @@ pub(crate) enum Committer<P> {
 }
 
 impl<P: Send + 'static> Committer<P> {
-    pub(crate) fn start(mut worker: Worker<P>) -> io::Result<Self> {
+    /// If the thread panics, it cancels `failed`. A node whose backlog is full would otherwise wait for it forever.
+    pub(crate) fn start(mut worker: Worker<P>, failed: CancellationToken) -> io::Result<Self> {
         if !worker.can_wait() {
             return Ok(Self::Inline(Box::new(worker)));
         }
         let (batches, received) = mpsc::channel::<Batch<P>>();
         let thread = thread::Builder::new().name("gossiper-log".into()).spawn(move || {
+            let on_panic = failed.drop_guard();
             while let Some(first) = next_batch(&mut worker, &received) {
                 let mut bytes = first.bytes();
                 let mut group = vec![first];
@@ -35,6 +38,7 @@ impl<P: Send + 'static> Committer<P> {
                 }
                 carry_out(&mut worker, group);
             }
+            on_panic.disarm();
         })?;
         Ok(Self::Thread { batches, thread })
     }

@@ -522,6 +522,10 @@
 //! unconfirmed. A short job that must know the outcome calls [`Gossiper::hand_over`] or
 //! [`Sent::reached`] before it leaves.
 //!
+//! A node shuts down by itself if its endpoint fails, as when the machine loses the one IP address on
+//! which the node listens for several seconds. [`Statuses::next`] then returns `None`. Start a new node,
+//! or exit with an error so that a service manager restarts your program.
+//!
 //! # Further reading
 //!
 //! Besides the service, the crate's `examples` folder has a terminal chat, and a program that

@@ -150,8 +150,8 @@ impl Links {
             freezes: Freezes::new(Instant::now()),
             end: CancellationToken::new(),
         }));
-        links.spawn(links.clone().announce());
-        links.spawn(links.clone().wake_up());
+        links.spawn_essential(links.clone().announce());
+        links.spawn_essential(links.clone().wake_up());
         links.spawn(links.freezes().clone().watch());
         links.spawn(links.clone().follow_endpoint(given));
         if !has_zone {
@@ -169,7 +169,7 @@ impl Links {
     }
 
     /// The endpoint, until the node has ended.
-    fn endpoint(&self) -> io::Result<Endpoint> {
+    pub(crate) fn endpoint(&self) -> io::Result<Endpoint> {
         let endpoint = self.0.endpoint.lock().unwrap_or_else(PoisonError::into_inner);
         endpoint.clone().ok_or_else(|| io::Error::other(Closed))
     }
@@ -220,6 +220,20 @@ impl Links {
     /// Runs a task until the connections are closed for good.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         tokio::spawn(self.0.end.clone().run_until_cancelled_owned(task));
+    }
+
+    /// Runs a task without which the node would never reach a peer again. If the task panics, the node ends.
+    pub(crate) fn spawn_essential(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let ends_node = self.end_token().drop_guard();
+        self.spawn(async move {
+            let _ends_node = ends_node;
+            task.await;
+        });
+    }
+
+    /// Is canceled when the node has ended. Canceling it ends the node at once.
+    pub(crate) fn end_token(&self) -> CancellationToken {
+        self.0.end.clone()
     }
 
     /// Queues a packet for a peer. It never waits. Returns `false` if there is no connection, or if

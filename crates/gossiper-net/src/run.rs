@@ -97,7 +97,8 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    /// Runs until the application is done with the node. `reports` come from the committer.
+    /// Runs until the application is done with the node, or until the links or the log's thread have failed. `reports`
+    /// come from the committer.
     pub(crate) fn run(
         self,
         events: mpsc::Receiver<LinkEvent>,
@@ -106,9 +107,13 @@ impl Task {
     ) -> impl Future<Output = ()> {
         // It exists before the first poll, which a runtime that shuts down may never make.
         let end = End { board: self.board.clone(), links: self.links.clone() };
+        // This future is large, and each future around it would otherwise hold a copy.
+        let served = Box::pin(self.serve(events, commands, reports));
         async move {
-            let _end = end;
-            self.serve(events, commands, reports).await;
+            if end.links.end_token().run_until_cancelled_owned(served).await.is_none() {
+                tracing::error!("the node shuts down, because one of its tasks has failed");
+            }
+            drop(end);
         }
     }
 

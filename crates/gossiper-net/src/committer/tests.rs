@@ -55,7 +55,7 @@ async fn packets_leave_when_messages_are_on_disk() {
         sent.send((to, packet)).unwrap();
     };
     let (mut queue, worker) = Worker::new(writer, send, |_| (), Instant::now());
-    let mut committer = Committer::start(worker).unwrap();
+    let mut committer = Committer::start(worker, CancellationToken::new()).unwrap();
     let answers = Vec::from_iter((1..=200).map(|it| submit(&mut queue, &mut committer, it)));
     for answer in answers {
         answer.await.unwrap().unwrap();
@@ -99,7 +99,8 @@ async fn with_a_full_disk() {
     let (sent, sends) = mpsc::channel();
     let send = move |_, packet| sent.send(packet).unwrap();
     let (mut queue, worker) = Worker::new(writer, send, |_| (), Instant::now());
-    let (mut committer, backlog) = (Committer::start(worker).unwrap(), queue.backlog().clone());
+    let (mut committer, backlog) =
+        (Committer::start(worker, CancellationToken::new()).unwrap(), queue.backlog().clone());
     submit(&mut queue, &mut committer, 1).await.unwrap().unwrap();
     let end = log.end();
     limit(Some(1500));
@@ -217,4 +218,18 @@ async fn a_node_takes_in_no_more_messages_until_a_slow_disk_has_caught_up() {
     .await;
     has_caught_up(&backlog).await;
     timeout(PATIENCE, publish()).await.unwrap().unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn only_a_panic_of_the_thread_counts_as_its_failure() {
+    for panics in [false, true] {
+        let (folder, failed) = (tempfile::tempdir().unwrap(), CancellationToken::new());
+        let writer = storage::open(folder.path(), Retentions::default()).unwrap();
+        let send = move |_, _: u64| assert!(!panics, "this test wants a panic");
+        let (mut queue, worker) = Worker::new(writer, send, |_| (), Instant::now());
+        let mut committer = Committer::start(worker, failed.clone()).unwrap();
+        _ = submit(&mut queue, &mut committer, 1).await;
+        committer.close().await;
+        assert_eq!(failed.is_cancelled(), panics);
+    }
 }

@@ -165,3 +165,28 @@ async fn an_acknowledgement_right_after_join_overwrites_no_earlier_one() {
     assert_ne!(*key, Acknowledged::key("r", me), "the key must be provisional");
     a.stop().await;
 }
+
+#[tokio::test]
+async fn a_node_ends_with_each_part_that_it_cannot_work_without() {
+    for part in ["endpoint", "own endpoint", "links"] {
+        let builder = Gossiper::builder().name("a").in_memory();
+        let folder = tempfile::tempdir().unwrap();
+        let (gossiper, _router) = if part == "endpoint" {
+            let Node { gossiper, router, .. } = start("a", folder.path(), None).await;
+            (gossiper, Some(router))
+        } else {
+            (builder.start(secret(), (Ipv4Addr::LOCALHOST, 0).into(), []).await.unwrap(), None)
+        };
+        let links = &gossiper.0.links;
+        if part == "links" {
+            links.spawn_essential(async { panic!("this test wants a panic") });
+        } else {
+            links.endpoint().unwrap().close().await;
+        }
+        let mut statuses = gossiper.statuses();
+        let ended = async { while statuses.next().await.is_some() {} };
+        assert!(timeout(PATIENCE, ended).await.is_ok(), "the node outlives its {part}");
+        let written = gossiper.topic("t").set("k", "v").await;
+        assert!(matches!(written, Err(PublishError::Closed(_))), "{part}");
+    }
+}
