@@ -97,6 +97,7 @@ fn exit_soon() {
 }
 
 /// Whether the user or the system wants the process to stop.
+#[derive(Clone)]
 pub struct Stop(watch::Receiver<()>);
 
 impl Stop {
@@ -120,6 +121,11 @@ impl Stop {
     pub fn signal(&self) -> impl Future<Output = ()> + use<> {
         let mut stopped = self.0.clone();
         async move { _ = stopped.changed().await }
+    }
+
+    /// Whether a signal has come. This is true before any future from [`Self::signal`] ends.
+    pub fn is_requested(&self) -> bool {
+        self.0.has_changed().is_err()
     }
 
     /// Waits for nodes to start. A signal ends the process at once, because loading messages can

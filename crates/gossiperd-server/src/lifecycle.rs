@@ -72,7 +72,14 @@ impl Lifecycle {
         };
         let mut statuses = gossiper.statuses();
         let lacks_values = |it: Status| !it.has_values || it.state == Currency::CatchingUp;
-        while statuses.next().await.is_some_and(lacks_values) {}
+        loop {
+            match statuses.next().await {
+                Some(status) if lacks_values(status) => {}
+                Some(_) => break,
+                // A node that has ended isn't ready.
+                None => return,
+            }
+        }
         _ = self.tried.set(());
         while gossiper.storage_error().is_some() {
             sleep(POLL).await;

@@ -1,6 +1,7 @@
 //! Starts nodes with their HTTP APIs and backplanes.
 
 mod budget;
+mod watchdog;
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -15,11 +16,13 @@ use gossiperd_process::signals::Stop;
 use iroh::Endpoint;
 use iroh::protocol::Router;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 pub use self::budget::{blocking_threads_max, fit_allocator};
+use self::watchdog::Watchdog;
 use crate::cli::{DevArgs, LogFormat, RedisArgs, ServeArgs};
-use crate::connections::{Server, Settings};
+use crate::connections::{GRACE, Server, Settings};
 use crate::guard::Guard;
 use crate::lifecycle::{self, Lifecycle};
 use crate::reload::Reloader;
@@ -73,10 +76,11 @@ async fn run_node(args: ServeArgs) -> Result<(), Failure> {
             lifecycle: lifecycle.clone(),
         };
         reloader.spawn(hangups);
-        api::serve(&http, gossiper, guard, lifecycle.clone(), stop.signal()).await;
+        let watchdog = Watchdog::new(&gossiper, &router, &lifecycle, &stop);
+        let served = api::serve(&http, gossiper, guard, lifecycle.clone(), stop.signal());
+        let outcome = watchdog.watch(served).await;
         if !lifecycle.left.initialized() {
-            tokio::join!(http.stop(), stop_redis(redis));
-            return Ok(router.shutdown().await?);
+            return close(outcome, http, redis, router).await;
         }
         stop_redis(redis).await;
         router.shutdown().await?;
@@ -85,6 +89,22 @@ async fn run_node(args: ServeArgs) -> Result<(), Failure> {
     stop.signal().await;
     http.stop().await;
     Ok(())
+}
+
+/// Closes the ports of a node that has stopped or failed.
+async fn close(
+    outcome: Result<(), Failure>,
+    http: Server,
+    redis: Option<redis::Server>,
+    router: Router,
+) -> Result<(), Failure> {
+    if outcome.is_err() {
+        // Without a signal, no timer ends a process whose disk hangs.
+        _ = tokio::join!(http.stop(), stop_redis(redis), timeout(GRACE, router.shutdown()));
+        return outcome;
+    }
+    tokio::join!(http.stop(), stop_redis(redis));
+    Ok(router.shutdown().await?)
 }
 
 /// Starts the node of `gossiperd serve`, and lets it join the others.
@@ -196,7 +216,7 @@ async fn run_cluster(args: DevArgs) -> Result<(), Failure> {
         None => Secret::generate(),
     };
     let stop = Stop::listen()?;
-    let Started { urls, redis_urls, nodes } =
+    let Started { urls, redis_urls, mut nodes } =
         stop.or_exit(start_all(&args, &secret, &stop)).await?;
     let last = urls.last().expect("there is at least one node");
     // Scripts take the addresses from the first line of stdout.
@@ -216,8 +236,8 @@ async fn run_cluster(args: DevArgs) -> Result<(), Failure> {
         args.nodes,
         urls[0],
     ))?;
-    for node in nodes {
-        node.await??;
+    while let Some(ended) = nodes.join_next().await {
+        ended??;
     }
     Ok(())
 }
@@ -226,13 +246,13 @@ async fn run_cluster(args: DevArgs) -> Result<(), Failure> {
 struct Started {
     urls: Vec<String>,
     redis_urls: Vec<String>,
-    /// These end after a signal.
-    nodes: Vec<JoinHandle<Result<(), Failure>>>,
+    /// These end after a signal. The first one that fails ends the cluster.
+    nodes: JoinSet<Result<(), Failure>>,
 }
 
 async fn start_all(args: &DevArgs, secret: &Secret, stop: &Stop) -> Result<Started, Failure> {
     let mut first: Option<Address> = None;
-    let (mut urls, mut nodes, mut started) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut urls, mut nodes, mut started) = (Vec::new(), JoinSet::new(), Vec::new());
     let mut redis_urls = Vec::new();
     for number in 0..args.nodes {
         let name = format!("n{}", number + 1);
@@ -261,12 +281,11 @@ async fn start_all(args: &DevArgs, secret: &Secret, stop: &Stop) -> Result<Start
         }
         started.push(gossiper.clone());
         first = first.or(format!("{name}@{bound}").parse().ok());
-        let stop = stop.signal();
-        nodes.push(tokio::spawn(async move {
-            api::serve(&http, gossiper, guard, lifecycle, stop).await;
-            tokio::join!(http.stop(), stop_redis(redis));
-            Ok(router.shutdown().await?)
-        }));
+        let (watchdog, stop) = (Watchdog::new(&gossiper, &router, &lifecycle, stop), stop.signal());
+        nodes.spawn(async move {
+            let outcome = watchdog.watch(api::serve(&http, gossiper, guard, lifecycle, stop)).await;
+            close(outcome, http, redis, router).await
+        });
     }
     // Any earlier, the handshakes would slow down the start of the remaining nodes.
     for gossiper in started {

@@ -11,6 +11,7 @@ mod commands;
 mod current;
 mod diagnosis;
 mod disks;
+mod ending;
 mod fan_out;
 mod flags;
 mod headers;

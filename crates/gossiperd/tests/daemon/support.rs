@@ -204,6 +204,13 @@ impl Node {
         assert!(process.wait().unwrap().success(), "{}", self.logged());
     }
 
+    /// Waits until the node ends by itself, and returns its exit code.
+    pub(crate) fn wait_for_exit(&mut self) -> Option<i32> {
+        let process = self.process.as_mut().unwrap();
+        wait_until("the node has ended", || process.try_wait().unwrap().is_some());
+        process.wait().unwrap().code()
+    }
+
     pub(crate) fn pid(&self) -> u32 {
         self.process.as_ref().unwrap().id()
     }
