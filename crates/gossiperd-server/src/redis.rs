@@ -20,6 +20,7 @@ mod glob;
 mod held;
 mod outlet;
 mod parse;
+mod refusals;
 mod reply;
 mod session;
 mod subscriptions;
@@ -39,6 +40,7 @@ use tokio::time::timeout;
 use self::arrival::Arrival;
 use self::budget::Budget;
 use self::effort::Meter;
+use self::refusals::Refusals;
 use self::subscriptions::Subscriptions;
 use crate::cli::RedisArgs;
 use crate::connections::{self, CROWDED, GRACE, Warning};
@@ -66,6 +68,7 @@ struct Shared {
     /// In the order of [`Cut::ALL`].
     cut_warnings: [Warning; Cut::ALL.len()],
     size_warning: Warning,
+    refusals: Refusals,
 }
 
 impl Shared {
@@ -120,6 +123,7 @@ impl Server {
             node: SetOnce::new(),
             cut_warnings: Default::default(),
             size_warning: Warning::default(),
+            refusals: Refusals::default(),
         });
         let (mut tasks, stopping) = (JoinSet::new(), watch::Sender::new(()));
         tasks.spawn(accept(listener, shared.clone(), stopping.clone()));

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use gossiper_net::channels::Freeze;
 use tokio::time::timeout;
 
+use super::commands::Name;
 use super::{Cut, Shared};
 use crate::connections::WAIT_MAX;
 use crate::guard::Caller;
@@ -42,6 +43,11 @@ impl Client {
                 self.peer
             );
         }
+    }
+
+    /// Logs the refusal of a command, if it is the first of its kind.
+    pub(super) fn note_refusal(&self, name: Name, error: &str) {
+        self.shared.refusals.log(self, name, error);
     }
 
     /// Logs the refusal of a message or a command that is too large, and returns its error. Frameworks rarely show

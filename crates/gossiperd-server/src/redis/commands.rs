@@ -149,6 +149,25 @@ pub(super) fn find(words: &[&[u8]]) -> Result<&'static Spec, String> {
     }
 }
 
+/// What the log calls a command. It is in lower case, and a subcommand is written `client|id`.
+pub(super) enum Name {
+    /// The node has the command, or a reason for refusing it.
+    Known(&'static str),
+    Unknown(String),
+}
+
+/// Names the command that these words call, even if the node doesn't have it.
+pub(super) fn name(words: &[&[u8]]) -> Name {
+    let spec = SPECS.iter().find(|spec| spec.is_named(words)).map(|spec| spec.name);
+    let mut refused = REFUSED.iter().flat_map(|(_, names)| names.split(' '));
+    if let Some(name) = spec.or_else(|| refused.find(|name| is(words[0], name))) {
+        return Name::Known(name);
+    }
+    let has_subcommands = SPECS.iter().any(|spec| is(words[0], spec.names().0));
+    let parts = words.iter().take(if has_subcommands { 2 } else { 1 }).map(|word| quote(word));
+    Name::Unknown(Vec::from_iter(parts).join("|").to_ascii_lowercase())
+}
+
 /// Clients take "unknown command" for a feature that is turned off, and don't retry.
 fn refusal(words: &[&[u8]]) -> String {
     let is_listed = |names: &str| names.split(' ').any(|name| is(words[0], name));

@@ -17,6 +17,7 @@ use tokio::task::unconstrained;
 use tokio_rustls::server::TlsStream;
 
 use super::budget::Client;
+use super::commands::Name;
 use super::held::{Held, Ticket};
 use super::reply::{Protocol, Reply};
 use super::{Cut, arrival};
@@ -179,6 +180,7 @@ impl Outlet {
     pub(super) fn answer(&self, ticket: Ticket, reply: Result<BytesMut, String>) {
         let reply = Arc::new(Frame::Replies(reply.unwrap_or_else(|text| {
             self.count_error(&text);
+            self.client.note_refusal(Name::Known("pubsub"), &text);
             let mut bytes = BytesMut::new();
             Reply::new(&mut bytes, Protocol::Resp2).error(&text);
             bytes

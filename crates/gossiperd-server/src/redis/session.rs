@@ -20,7 +20,7 @@ use self::publish::{Message, Publisher};
 use self::subscribe::Subscriber;
 use super::arrival::Arrival;
 use super::budget::Budget;
-use super::commands::{self, Action, Spec, TRANSACTIONS};
+use super::commands::{self, Action, Name, Spec, TRANSACTIONS};
 use super::outlet::Outlet;
 use super::reply::Protocol;
 use super::{Cut, Node};
@@ -97,9 +97,23 @@ impl Session {
         match result {
             Ok(flow) => flow,
             Err(error) => {
+                self.note_refusal(words, &error);
                 self.refuse(&error).await;
                 ControlFlow::Continue(())
             }
+        }
+    }
+
+    fn note_refusal(&self, words: &[&[u8]], error: &str) {
+        match commands::name(words) {
+            // The log has the refusal of MULTI.
+            _ if error == DISCARDED => {}
+            // A misplaced word can be a token, which the error would quote.
+            Name::Unknown(_) if self.is_stranger() => {}
+            Name::Known("hello") if error.starts_with(handshake::BAD_OPTION) => {
+                self.outlet.client.note_refusal(Name::Known("hello"), handshake::BAD_OPTION);
+            }
+            name => self.outlet.client.note_refusal(name, error),
         }
     }
 

@@ -8,6 +8,7 @@ mod gaps;
 mod guard;
 mod limits;
 mod losses;
+mod refusals;
 mod tools;
 
 use std::sync::atomic::AtomicUsize;

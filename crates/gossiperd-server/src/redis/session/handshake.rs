@@ -11,6 +11,8 @@ use crate::redis::reply::Protocol;
 /// The connection's lease covers a name of this size.
 const NAME_MAX: usize = 1_024;
 
+pub(super) const BAD_OPTION: &str = "ERR Syntax error in HELLO option";
+
 impl Session {
     /// Without tokens, every client is admitted from the start.
     pub(in crate::redis) fn begin(&mut self) -> Result<(), String> {
@@ -55,7 +57,7 @@ impl Session {
                     (name, options) = (Some(word), rest);
                 }
                 [option, ..] => {
-                    return Err(format!("ERR Syntax error in HELLO option '{}'", quote(option)));
+                    return Err(format!("{BAD_OPTION} '{}'", quote(option)));
                 }
             }
         }

@@ -16,6 +16,7 @@ use super::{check_len, require};
 use crate::guard::Caller;
 use crate::redis::arrival::Arrival;
 use crate::redis::budget::Budget;
+use crate::redis::commands::Name;
 use crate::redis::outlet::Outlet;
 use crate::redis::subscriptions::{Audience, Subscriptions};
 use crate::tokens::Right;
@@ -172,6 +173,8 @@ impl Publisher {
     fn reply(&self, answer: Answer) {
         let (Answer { receivers, error }, outlet) = (answer, &self.outlet);
         if let Some(error) = error {
+            // A batch can mix both commands that publish.
+            outlet.client.note_refusal(Name::Known("publish"), &error);
             return receivers.iter().for_each(|_| outlet.error(&error));
         }
         outlet.client.shared.counters().published.fetch_add(receivers.len() as u64, Relaxed);

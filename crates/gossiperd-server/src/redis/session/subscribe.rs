@@ -12,7 +12,7 @@ use super::{check_len, require};
 use crate::guard::Caller;
 use crate::memory::{Account, Lease};
 use crate::redis::budget::Budget;
-use crate::redis::commands::quote;
+use crate::redis::commands::{Name, quote};
 use crate::redis::glob::ALIKE_MAX;
 use crate::redis::outlet::Outlet;
 use crate::redis::subscriptions::Table;
@@ -119,11 +119,14 @@ impl Subscriber {
         let (node, shared) = (self.node.clone(), self.outlet.client.shared.clone());
         let mut table = node.subscriptions.write();
         let Some(shared_name) = table.add(account, kind, name, &self.outlet, room) else {
-            return self.outlet.error(&format!(
+            let error = format!(
                 "ERR this token has {ALIKE_MAX} patterns at this node that begin and end like '{}', which is \
                  the most: put the part that differs before the first wildcard or after the last",
                 quote(name)
-            ));
+            );
+            drop(table);
+            self.outlet.client.note_refusal(Name::Known("psubscribe"), &error);
+            return self.outlet.error(&error);
         };
         self.names(kind).insert(shared_name.clone(), account);
         shared.counters().subscriptions.fetch_add(1, Relaxed);
