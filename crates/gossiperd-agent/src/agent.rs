@@ -30,7 +30,7 @@ use gossiperd_client::RETRY_PAUSE;
 use self::batches::Batches;
 use self::newcomer::Searches;
 use self::port::Port;
-pub(super) use self::port::{Agent, Hook, Notice, Reply, Request, StageRecord};
+pub(super) use self::port::{Agent, Hook, Notice, Reply, Request, StageRecord, Survivor};
 use self::rollout::Rollout;
 use self::service::{RETRIES_AT_START, Service};
 pub(super) use self::status::Status;
@@ -107,7 +107,7 @@ struct Fates {
     retry_at: Option<Duration>,
     /// Something has failed that may work soon without any change.
     wants_retry: bool,
-    /// That retry needs only a node's answer, the gate, or the service's start, so the pause is at most [`HELD_PAUSE_MAX`].
+    /// That retry needs only a node's answer, the gate, the service's start, or a hook's end, so the pause is at most [`HELD_PAUSE_MAX`].
     is_held: bool,
 }
 
@@ -404,7 +404,24 @@ impl Rounds {
             fates.pending.extend(unloaded.into_iter().filter(|it| !fates.errors.contains_key(it)));
             return Ok(());
         }
-        let Some((outcome, time)) = self.service.reload().await? else { return Ok(()) };
+        // After a rollback, a surviving reload says nothing about the files.
+        let has_failed_with_these_files =
+            self.rollout.as_ref().is_none_or(|it| it.trial.has_failed_reload());
+        let run = match self.service.blocker_of(Hook::Reload) {
+            None => self.service.reload().await?,
+            // The reload keeps failing, which can end a trial.
+            Some(Survivor { hook: Hook::Reload, error }) if has_failed_with_these_files => {
+                fates.is_held = true;
+                Some((Err(error), Duration::ZERO))
+            }
+            Some(_) => {
+                let waiting =
+                    Vec::from_iter(unloaded.iter().filter(|it| !fates.errors.contains_key(*it)));
+                fates.retry(waiting.into_iter(), self.service.port.now() + RETRY_PAUSE);
+                return Ok(());
+            }
+        };
+        let Some((outcome, time)) = run else { return Ok(()) };
         let Service { port, settings, starts_until, is_starting, .. } = &mut self.service;
         let start = port.now().saturating_sub(time);
         let is_early =

@@ -1,17 +1,20 @@
 //! Runs `--check`, `--reload`, and `--health`. They get nothing from the topic: no arguments, variables, or input.
 
+mod group;
+
 use std::io::{self, Read as _};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
+use gossiperd_client::note;
 use humantime::format_duration;
-use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::agent::Hook;
+use self::group::{Group, reap_children};
+use super::agent::{Hook, Survivor};
 
 /// An error has this many bytes from the end of the output.
 const OUTPUT_MAX: usize = 1_000;
@@ -22,7 +25,11 @@ const SHUTDOWN_POLL: Duration = Duration::from_millis(250);
 /// How long it waits for the rest of a failed hook's output. A process that the hook has left behind can
 /// keep the pipe open. The hooks of the unit tests leave none, so those tests get the whole output on a busy machine, too.
 const OUTPUT_TIME: Duration = Duration::from_secs(if cfg!(test) { 120 } else { 1 });
+/// No hook starts for this long while one that the agent couldn't kill is still running. Without a limit, one process that
+/// hangs would keep the machine from all changes.
+const SURVIVOR_PATIENCE: Duration = Duration::from_secs(60);
 
+#[derive(Default)]
 pub(super) struct Hooks {
     pub(super) check: Option<String>,
     pub(super) reload: Option<String>,
@@ -30,6 +37,15 @@ pub(super) struct Hooks {
     pub(super) timeout: Duration,
     /// Kills the running hook, and fails all later ones.
     pub(super) is_stopping: Arc<AtomicBool>,
+    pub(super) unkilled: Option<Unkilled>,
+}
+
+/// The processes of a [`Survivor`].
+pub(super) struct Unkilled {
+    survivor: Survivor,
+    group: Group,
+    /// When hooks start again in any case.
+    until: Instant,
 }
 
 impl Hooks {
@@ -37,7 +53,7 @@ impl Hooks {
         self.is_stopping.load(Ordering::Relaxed)
     }
 
-    fn command(&self, hook: Hook) -> (&str, Option<&str>) {
+    fn command(&self, hook: Hook) -> (&'static str, Option<&str>) {
         match hook {
             Hook::Check => ("check", self.check.as_deref()),
             Hook::Reload => ("reload", self.reload.as_deref()),
@@ -53,22 +69,52 @@ impl Hooks {
             .collect()
     }
 
-    pub(super) fn run(&self, hook: Hook) -> Result<(), String> {
+    /// Reaps the children that have ended, and returns the hook that still keeps others from starting.
+    pub(super) fn poll(&mut self, now: Instant) -> Option<Survivor> {
+        self.unkilled.take_if(|unkilled| unkilled.group.has_ended());
+        if self.unkilled.take_if(|unkilled| now >= unkilled.until).is_some() {
+            note(
+                "warning: the hook that couldn't be killed is still running, and further hooks now run beside it",
+            );
+        }
+        if self.unkilled.is_none() {
+            reap_children().for_each(drop);
+        }
+        self.unkilled.as_ref().map(|unkilled| unkilled.survivor.clone())
+    }
+
+    pub(super) fn run(&mut self, hook: Hook) -> Result<(), String> {
         let (name, command) = self.command(hook);
         let Some(command) = command else { return Ok(()) };
         let broken = |error| format!("{name}: can't run it: {error}");
-        let (mut child, output) = start(command).map_err(broken)?;
-        let status = self.wait(&mut child).map_err(broken)?;
-        if status.is_some_and(|status| status.success()) {
-            return Ok(());
+        let failure = |reason: &str| format!("{name}: {}", reason.trim_end());
+        let (mut group, output) = start(command).map_err(broken)?;
+        match self.wait(&mut group).map_err(broken)? {
+            Some(status) if status.success() => return Ok(()),
+            Some(status) => {
+                let text = output.whole();
+                return Err(failure(&if text.is_empty() { status.to_string() } else { text }));
+            }
+            None => {}
         }
-        let reason = match (status, output.text()) {
-            (Some(status), text) if text.is_empty() => status.to_string(),
-            (Some(_), text) => text,
-            (None, _) if self.is_stopping() => "interrupted".into(),
-            (None, text) => format!("killed after {}\n{text}", format_duration(self.timeout)),
-        };
-        Err(format!("{name}: {}", reason.trim_end()))
+        let has_ended = group.outwait_dying(|| self.is_stopping());
+        let timeout = format_duration(self.timeout);
+        if self.is_stopping() {
+            Err(failure("interrupted"))
+        } else if has_ended {
+            Err(failure(&format!("killed after {timeout}\n{}", output.whole())))
+        } else {
+            let error = failure(&format!(
+                "still running after {timeout}: the agent can't kill it, so further hooks wait for it, \
+                 for up to {}\n{}",
+                format_duration(SURVIVOR_PATIENCE),
+                output.so_far()
+            ));
+            let (survivor, until) =
+                (Survivor { hook, error: error.clone() }, Instant::now() + SURVIVOR_PATIENCE);
+            self.unkilled = Some(Unkilled { survivor, group, until });
+            Err(error)
+        }
     }
 
     /// Returns whether systemd is shutting the machine down, and in that case, only once the agent is stopping too.
@@ -77,7 +123,7 @@ impl Hooks {
         let is_shutting_down = || {
             let asked = start(r#"[ "$(systemctl is-system-running)" = stopping ]"#);
             asked
-                .and_then(|(mut child, _)| self.wait(&mut child))
+                .and_then(|(mut group, _)| self.wait(&mut group))
                 .is_ok_and(|it| it.is_some_and(|it| it.success()))
         };
         while env::var_os("NOTIFY_SOCKET").is_some() && !self.is_stopping() && is_shutting_down() {
@@ -86,17 +132,16 @@ impl Hooks {
         self.is_stopping()
     }
 
-    /// Returns `None` if it had to kill the hook, with all of its children.
-    fn wait(&self, child: &mut Child) -> io::Result<Option<ExitStatus>> {
+    /// Returns `None` if it had to send SIGKILL to the hook's process group.
+    fn wait(&self, group: &mut Group) -> io::Result<Option<ExitStatus>> {
         let deadline = Instant::now() + self.timeout;
         while Instant::now() < deadline && !self.is_stopping() {
-            if let Some(status) = child.try_wait()? {
+            if let Some(status) = group.status()? {
                 return Ok(Some(status));
             }
             thread::sleep(POLL);
         }
-        kill_process_group(Pid::from_child(child), Signal::KILL)?;
-        child.wait()?;
+        group.kill();
         Ok(None)
     }
 }
@@ -109,14 +154,18 @@ struct Output {
 }
 
 impl Output {
-    fn text(self) -> String {
+    fn whole(self) -> String {
         _ = self.reading.recv_timeout(OUTPUT_TIME);
+        self.so_far()
+    }
+
+    fn so_far(&self) -> String {
         let tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
         String::from_utf8_lossy(&tail).trim().into()
     }
 }
 
-fn start(command: &str) -> io::Result<(Child, Output)> {
+fn start(command: &str) -> io::Result<(Group, Output)> {
     let ((mut reader, writer), (is_reading, reading)) = (io::pipe()?, mpsc::channel());
     let output = Output { tail: Arc::default(), reading };
     let tail = output.tail.clone();
@@ -133,5 +182,33 @@ fn start(command: &str) -> io::Result<(Child, Output)> {
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", command]).stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
     // A service that the hook starts must not speak for the agent's unit.
-    Ok((shell.env_remove("NOTIFY_SOCKET").process_group(0).spawn()?, output))
+    let shell = shell.env_remove("NOTIFY_SOCKET").process_group(0).spawn()?;
+    Ok((Group::led_by(&shell), output))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_survivor_counts_until_its_whole_group_has_ended_or_a_minute_has_passed() {
+        for outlasts_patience in [false, true] {
+            // The shell ends at once, and its child stays.
+            let (mut group, _output) = start("sleep 600 &").unwrap();
+            while group.status().unwrap().is_none() {
+                thread::sleep(POLL);
+            }
+            let (mut same_group, now) = (group.clone(), Instant::now());
+            let survivor = Survivor { hook: Hook::Reload, error: String::new() };
+            let unkilled = Unkilled { survivor, group, until: now + SURVIVOR_PATIENCE };
+            let mut hooks = Hooks { unkilled: Some(unkilled), ..Hooks::default() };
+            assert!(hooks.poll(now + SURVIVOR_PATIENCE - POLL).is_some());
+            if outlasts_patience {
+                assert!(hooks.poll(now + SURVIVOR_PATIENCE).is_none());
+            }
+            same_group.kill();
+            assert!(same_group.outwait_dying(|| false));
+            assert!(hooks.poll(now).is_none());
+        }
+    }
 }

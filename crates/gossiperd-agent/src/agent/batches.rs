@@ -19,10 +19,12 @@ pub(super) enum Setback {
     /// The check has failed. Each retry puts bad files into the folder for a moment, so it needs a reason:
     /// another change, or `--check-retries`.
     Rejected(String),
-    /// The check was killed. Other changes don't take these along, because they would be late by as long.
+    /// The check has timed out. Other changes don't take these along, because they would be late by as long.
     Hung(String),
     /// The files couldn't be written. Each round tries again.
     Unwritten(String),
+    /// The check can't start beside a hook that the agent couldn't kill. A round at this time tries again.
+    Postponed(Duration),
     /// The agent is stopping.
     Interrupted,
 }
@@ -36,6 +38,9 @@ pub(super) struct Batch {
     retries: u32,
     /// When `--check-retries` tries it again.
     pub(super) retry_at: Option<Duration>,
+    /// An unfinished bisection has divided the list before this batch. If a check survives its timeout each time, a bisection
+    /// takes several rounds, and would never end if each began anew.
+    is_after_split: bool,
 }
 
 /// The changes that need a step, oldest first. A key is in at most one batch.
@@ -81,7 +86,7 @@ impl Batches {
                 *batch = Batch { changes: mem::take(&mut batch.changes), ..Batch::default() };
             } else if batch.retry_at.take_if(|at| *at <= now).is_some() {
                 (batch.setback, batch.retries) = (None, batch.retries + 1);
-            } else if matches!(batch.setback, Some(Setback::Unwritten(_))) {
+            } else if matches!(batch.setback, Some(Setback::Unwritten(_) | Setback::Postponed(_))) {
                 batch.setback = None;
             }
         }
@@ -91,7 +96,7 @@ impl Batches {
                 needed.retain(|key, _| !changes.contains_key(*key));
                 let setback = if *has_hung { Setback::Hung } else { Setback::Rejected };
                 let (changes, setback) = (changes.clone(), Some(setback(error.clone())));
-                self.list.push(Batch { changes, setback, retries: EXHAUSTED, retry_at: None });
+                self.list.push(Batch { changes, setback, retries: EXHAUSTED, ..Batch::default() });
             }
         }
 
@@ -145,6 +150,10 @@ impl Batches {
             left_out.extend(self.list.extract_if(.., stays_out));
             let count = self.list.len();
             self.list = bisect(mem::take(&mut self.list), attempt, &mut checks).await;
+            if self.list.iter().any(|it| matches!(it.setback, Some(Setback::Postponed(_)))) {
+                break;
+            }
+            self.list.iter_mut().for_each(|it| it.is_after_split = false);
             // An applied batch may be what another one has lacked. A last one has failed with all others.
             if self.list.len() == count || self.list.len() <= 1 || checks >= CHECKS_MAX {
                 break;
@@ -183,17 +192,24 @@ async fn bisect(
     if batches.iter().all(|it| it.setback.is_some()) {
         return batches;
     }
-    *checks += 1;
-    let keys = Vec::from_iter(batches.iter().flat_map(|it| it.changes.keys().map(String::as_str)));
-    let Err(setback) = attempt(&keys).await else { return Vec::new() };
-    if batches.len() == 1 || *checks >= CHECKS_MAX || matches!(setback, Setback::Interrupted) {
-        for batch in &mut batches {
-            batch.setback.get_or_insert_with(|| setback.clone());
+    let earlier_split = batches.iter().rposition(|it| it.is_after_split).filter(|at| *at > 0);
+    if earlier_split.is_none() {
+        *checks += 1;
+        let keys =
+            Vec::from_iter(batches.iter().flat_map(|it| it.changes.keys().map(String::as_str)));
+        let Err(setback) = attempt(&keys).await else { return Vec::new() };
+        let has_no_verdict = matches!(setback, Setback::Postponed(_) | Setback::Interrupted);
+        if batches.len() == 1 || *checks >= CHECKS_MAX || has_no_verdict {
+            for batch in &mut batches {
+                batch.setback.get_or_insert_with(|| setback.clone());
+            }
+            return batches;
         }
-        return batches;
     }
+    let split = earlier_split.unwrap_or(batches.len() / 2);
+    batches[split].is_after_split = true;
     // The newer half comes first, because someone may be waiting for it.
-    let newer = Box::pin(bisect(batches.split_off(batches.len() / 2), attempt, checks)).await;
+    let newer = Box::pin(bisect(batches.split_off(split), attempt, checks)).await;
     let mut rest = Box::pin(bisect(batches, attempt, checks)).await;
     rest.extend(newer);
     rest

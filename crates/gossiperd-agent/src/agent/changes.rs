@@ -123,6 +123,7 @@ impl Fates {
                 self.wants_retry = true;
                 format!("can't write: {error}")
             }
+            (Setback::Postponed(at), _) => return self.retry(keys, *at),
             (Setback::Interrupted, _) => "the agent is stopping".into(),
         };
         let cause = match setback {

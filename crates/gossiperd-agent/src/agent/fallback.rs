@@ -11,7 +11,7 @@ use gossiperd_api::rollout::report::Differences;
 use gossiperd_api::rollout::stage::SetId;
 
 use super::batches::{CHECKS_MAX, Setback, are_together};
-use super::service::Service;
+use super::service::{AWAITS_SURVIVOR, Service};
 use crate::tree::check_name;
 
 /// The methods that install files return whether they have changed the folder. After an error, a later attempt may work.
@@ -131,6 +131,7 @@ impl Fallback<'_> {
                 Ok(false)
             }
             Err(Setback::Unwritten(error)) => Err(format!("can't write: {error}")),
+            Err(Setback::Postponed(_)) => Err(AWAITS_SURVIVOR.into()),
             Err(Setback::Interrupted) => Err("the agent is stopping".into()),
         }
     }

@@ -8,7 +8,7 @@ use gossiperd_api::rollout::stage::Rule;
 
 use super::batches::Setback;
 use super::rollout::Rollout;
-use super::service::Service;
+use super::service::{AWAITS_SURVIVOR, Service};
 use super::topic::Topic;
 use crate::folder::{Diff, Folder, Records};
 use crate::plan::Plan;
@@ -100,6 +100,7 @@ impl Rollout {
                 self.unmended = missing;
             }
             Err(Setback::Unwritten(error)) => return Err(format!("can't write: {error}")),
+            Err(Setback::Postponed(_)) => return Err(AWAITS_SURVIVOR.into()),
             Err(Setback::Interrupted) => return Err("the agent is stopping".into()),
         }
         Ok(())

@@ -27,6 +27,16 @@ pub(crate) enum Hook {
     Health,
 }
 
+/// A hook that is still running after its timeout, because the host couldn't kill it.
+///
+/// The agent asks for no hook meanwhile. It doesn't wait for the survivor either, because a rollback may become due.
+#[derive(Clone)]
+pub(crate) struct Survivor {
+    pub(crate) hook: Hook,
+    /// The error with which the hook has failed.
+    pub(crate) error: String,
+}
+
 /// An operation whose result the agent waits for. The [`Reply`] has the same name.
 pub(crate) enum Request {
     /// A step is over. The next one begins after a change, or after the output's pause.
@@ -83,6 +93,7 @@ struct Mailbox {
     reply: Option<Reply>,
     notices: Vec<Notice>,
     is_stopping: bool,
+    survivor: Option<Survivor>,
 }
 
 /// Keeps a folder as close to a topic as the check, the gate, and the trial allow.
@@ -98,6 +109,11 @@ impl Agent {
     pub(crate) fn new(folder: Folder, settings: Settings) -> Self {
         let port = Port::default();
         Self { rounds: Box::pin(Rounds::new(folder, settings, port.clone()).run()), port }
+    }
+
+    /// A host whose hooks can survive says this before each reply.
+    pub(crate) fn set_survivor(&mut self, survivor: Option<Survivor>) {
+        self.port.0.borrow_mut().survivor = survivor;
     }
 
     /// `now` counts from the agent's creation. There is no request once the agent has ended.
@@ -123,6 +139,10 @@ impl Port {
 
     pub(super) fn is_stopping(&self) -> bool {
         self.0.borrow().is_stopping
+    }
+
+    pub(super) fn survivor(&self) -> Option<Survivor> {
+        self.0.borrow().survivor.clone()
     }
 
     pub(super) fn tell(&self, notice: Notice) {
@@ -168,9 +188,9 @@ impl Port {
 
     pub(super) async fn report(&self, status: Status) -> Result<(), String> {
         match self.ask(Request::Report(Box::new(status))).await {
-Reply::Report => Ok(()),
-_ => Err("no node has stored the agent's report, which must name new files before they are tried".into()),
-}
+            Reply::Report => Ok(()),
+            _ => Err("no node has stored the agent's report, which must name new files before they are tried".into()),
+        }
     }
 
     pub(super) async fn files(&self, revision: &SetId) -> Result<Changes, String> {

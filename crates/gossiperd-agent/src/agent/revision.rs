@@ -3,8 +3,8 @@
 //! Once the agent has the topic's values and can inspect its folder, a revision has to get through three steps:
 //!
 //! 1. [`decide`] looks at the revision's past, the gate, conflicts with other files, and pending retries.
-//! 2. [`Rollout::prepare`] holds the revision if the machine would have no way back, if no node takes the announcement,
-//!    or if the gate has closed meanwhile.
+//! 2. [`Rollout::prepare`] holds the revision if its hooks couldn't start, if the machine would have no way back, if no
+//!    node takes the announcement, or if the gate has closed meanwhile.
 //! 3. The transaction ends with a [`Setback`] if the files can't be written, if the check fails or hangs, or if the
 //!    agent is stopping.
 
@@ -18,7 +18,7 @@ use super::Fates;
 use super::batches::Setback;
 use super::decision::{Decision, Situation, Standing, decide};
 use super::rollout::{GONE_BACK, Rollout};
-use super::service::Service;
+use super::service::{AWAITS_SURVIVOR, Service};
 use super::topic::Topic;
 use crate::folder::{Diff, Folder, Records};
 use crate::plan::Plan;
@@ -134,6 +134,9 @@ impl Rollout {
         mended: Result<(), String>,
         last_report: Option<&Report>,
     ) -> Result<(), String> {
+        if service.port.survivor().is_some() {
+            return Err(AWAITS_SURVIVOR.into());
+        }
         // The machine needs a way back. Not even an override ends this wait.
         let kept = service.keep_recorded(diff, plan).await;
         mended?;
@@ -188,7 +191,7 @@ impl Rollout {
         let error = match setback {
             Setback::Rejected(error) | Setback::Hung(error) => error,
             // These say nothing about the revision.
-            Setback::Unwritten(_) | Setback::Interrupted => return Ok(()),
+            Setback::Unwritten(_) | Setback::Postponed(_) | Setback::Interrupted => return Ok(()),
         };
         let rejection = rejection_of(wanted, diff, topic, &service.folder, error.clone());
         let count = self.retry.take().map_or(0, |retry| retry.count);

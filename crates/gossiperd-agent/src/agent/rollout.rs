@@ -109,7 +109,8 @@ impl Rollout {
         let start = service.port.now();
         let awaits_reload =
             !service.folder.meta().unloaded.is_empty() && !self.trial.has_failed_reload();
-        if service.settings.once || start < self.next_probe || awaits_reload {
+        let is_blocked = service.blocker_of(Hook::Health).is_some();
+        if service.settings.once || start < self.next_probe || awaits_reload || is_blocked {
             return false;
         }
         let Some((outcome, _)) = service.run(Hook::Health).await else { return false };

@@ -9,7 +9,7 @@ use gossiperd_client::RETRY_PAUSE;
 
 use super::Settings;
 use super::batches::Setback;
-use super::port::{Hook, Port, Reply, Request};
+use super::port::{Hook, Port, Reply, Request, Survivor};
 use crate::folder::{Folder, Record, Records, Step};
 use crate::plan::Plan;
 
@@ -18,6 +18,9 @@ const GRACE_FACTOR: u32 = 2;
 
 /// `--check-retries` delays the start of a service that has files by at most this time.
 pub(super) const RETRIES_AT_START: Duration = Duration::from_secs(10);
+
+/// Why the agent starts no hook while there is a [`Survivor`].
+pub(super) const AWAITS_SURVIVOR: &str = "a hook that the agent can't kill is still running";
 
 /// The outcome of a hook, and how long it has taken.
 type Run = (Result<(), String>, Duration);
@@ -82,11 +85,17 @@ impl Service {
         Plan::new(keys, changes, &self.folder, self.settings.take_over)
     }
 
+    /// The survivor that keeps this hook from starting. A hook that the agent doesn't have never waits.
+    pub(super) fn blocker_of(&self, hook: Hook) -> Option<Survivor> {
+        self.port.survivor().filter(|_| self.settings.has(hook))
+    }
+
     /// A hook that the agent doesn't have passes. Returns `None` if the agent is stopping.
     pub(super) async fn run(&self, hook: Hook) -> Option<Run> {
         if !self.settings.has(hook) {
             return Some((Ok(()), Duration::ZERO));
         }
+        debug_assert!(self.blocker_of(hook).is_none(), "{hook:?} would run beside a survivor");
         match self.port.ask(Request::Run(hook)).await {
             Reply::Run(outcome, time) => Some((outcome, time)),
             _ => None,
@@ -101,6 +110,10 @@ impl Service {
     ) -> Result<(), Setback> {
         if self.port.is_stopping() {
             return Err(Setback::Interrupted);
+        }
+        // This comes before the first write, because the survivor may still read the folder.
+        if self.blocker_of(Hook::Check).is_some() {
+            return Err(Setback::Postponed(self.port.now() + RETRY_PAUSE));
         }
         let outcome = self.attempt(steps, settled).await;
         self.folder.end().map_err(unwritten).and(outcome)?;

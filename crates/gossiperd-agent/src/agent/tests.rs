@@ -78,7 +78,7 @@ impl Machine {
             reload: Some(format!("cd {home}; echo reload >>log; [ ! -e stopped ]")),
             health: self.health.as_ref().map(|it| format!("cd {home}; {it}")),
             timeout: Duration::from_secs(120),
-            is_stopping: Arc::default(),
+            ..Hooks::default()
         };
         let settings = Settings { take_over: takes_over, ..self.settings.clone() };
         self.agent = Some(Host::new(self.open(mode), hooks, settings));
@@ -365,7 +365,7 @@ fn a_hook_that_hangs_is_killed_and_its_output_is_bounded() {
         reload: None,
         health: None,
         timeout,
-        is_stopping: Arc::default(),
+        ..Hooks::default()
     };
     let error =
         hooks("sleep 600 & sleep 600", Duration::from_millis(50)).run(Hook::Check).unwrap_err();

@@ -6,13 +6,8 @@ use super::super::super::simulation::disk::Memory;
 use super::*;
 
 fn start(disk: &Memory, stage: Option<&str>) -> Host {
-    let hooks = Hooks {
-        check: None,
-        reload: None,
-        health: None,
-        timeout: ROUND_EVERY,
-        is_stopping: Arc::default(),
-    };
+    let hooks =
+        Hooks { check: None, reload: None, health: None, timeout: ROUND_EVERY, ..Hooks::default() };
     let settings = Settings { stage: stage.map(Into::into), ..Settings::default() };
     Host::new(Folder::open(Box::new(disk.clone()), "t").unwrap(), hooks, settings)
 }

@@ -12,6 +12,9 @@ pub(super) struct Host {
     pub(super) peers_after_history: Option<Peers>,
     /// No node answers a request for a history.
     pub(super) is_history_down: bool,
+    /// This hook outlives each failure, and then stays the survivor until the test takes that away.
+    pub(super) unkillable: Option<Hook>,
+    pub(super) survivor: Option<Survivor>,
 }
 
 impl Host {
@@ -25,6 +28,8 @@ impl Host {
             events,
             peers_after_history,
             is_history_down,
+            unkillable: None,
+            survivor: None,
         }
     }
 
@@ -37,6 +42,7 @@ impl Host {
     ) -> Output {
         let mut peers = peers.clone();
         loop {
+            self.agent.set_survivor(self.survivor.clone());
             let (notices, request) = self.agent.handle(self.now, reply);
             self.events.extend(
                 notices.iter().filter(|it| matches!(it, Notice::Ready)).map(|_| "Ready".into()),
@@ -46,7 +52,15 @@ impl Host {
                 Request::Peers => Reply::Peers(peers.clone().into()),
                 Request::Run(hook) => {
                     self.events.push(format!("{hook:?}"));
-                    Reply::Run(self.hooks.run(hook), Duration::ZERO)
+                    assert!(self.survivor.is_none(), "{hook:?} starts beside a survivor");
+                    match self.hooks.run(hook) {
+                        Err(error) if self.unkillable == Some(hook) => {
+                            self.survivor = Some(Survivor { hook, error: error.clone() });
+                            self.now += self.hooks.timeout;
+                            Reply::Run(Err(error), self.hooks.timeout)
+                        }
+                        outcome => Reply::Run(outcome, Duration::ZERO),
+                    }
                 }
                 Request::History(_) if self.is_history_down => Reply::Unanswered("503".into()),
                 Request::History(key) => {

@@ -1,6 +1,7 @@
 //! Health, the gate, and new machines, on real folders. `simulation.rs` has the rules themselves.
 
 mod rollbacks;
+mod survivors;
 
 use futures_util::FutureExt as _;
 use gossiperd_api::rollout::change::override_value;

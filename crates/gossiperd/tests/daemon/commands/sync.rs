@@ -8,6 +8,7 @@ mod holds;
 mod lagging;
 mod new_machines;
 mod nginx;
+mod processes;
 mod released;
 mod revisions;
 mod stages;
@@ -16,6 +17,7 @@ mod unsafe_keys;
 mod upload;
 
 use std::fs::{self, File};
+use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -23,6 +25,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::commands::scripts::signal_process;
+use crate::skip;
 use crate::support::{Cluster, GOSSIPERD, Node, Process, error_of, run, stdout, wait_until};
 
 /// A busy machine must not make an agent or a hook late.
@@ -93,6 +96,28 @@ impl Drop for Agent {
             eprintln!("the agent logged:\n{}", fs::read_to_string(&self.log).unwrap());
         }
     }
+}
+
+/// A command that runs `gossiperd` as a user who owns the cluster's folder and its subfolder `web`. Like `sudo`, that user's
+/// hooks can become another user. Returns `None` if the test has to be skipped.
+fn unprivileged(cluster: &Cluster) -> Option<Command> {
+    const USER: u32 = 47_114;
+    fs::create_dir_all(cluster.path("web")).unwrap();
+    let give = |name| chown(cluster.path(name), Some(USER), Some(USER)).is_ok();
+    if !cfg!(target_os = "linux") || !["", "web"].into_iter().all(give) {
+        skip::for_lack_of("Linux and root");
+        return None;
+    }
+    if !skip::has_programs(&["setpriv"]) {
+        return None;
+    }
+    // That user may not be able to reach the build folder.
+    let program = cluster.path("gossiperd");
+    assert!(Command::new("cp").args([GOSSIPERD, &program]).status().unwrap().success());
+    let mut command = Command::new("setpriv");
+    command.args([format!("--reuid={USER}"), format!("--regid={USER}")]);
+    command.args(["--clear-groups", "--inh-caps=+setuid", "--ambient-caps=+setuid", &program]);
+    Some(command)
 }
 
 fn wait_for_agents(node: &Node, topic: &str, count: usize) {

@@ -103,7 +103,7 @@ fn a_revision_that_fills_the_disk_is_rolled_back() {
         reload: None,
         health: Some(format!("[ ! -e '{}' ]", full.display())),
         timeout: Duration::from_secs(120),
-        is_stopping: Arc::default(),
+        ..Hooks::default()
     };
     it.agent = Some(Host::new(
         Folder::open(Box::new(disk.clone()), "t").unwrap(),
