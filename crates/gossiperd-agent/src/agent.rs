@@ -165,6 +165,10 @@ impl Rounds {
             next_reading: ROUND_EVERY,
         };
         rounds.read_state();
+        // This needs no node. A report can only follow once there is one.
+        if let Some((key, error)) = rounds.service.folder.apply_mode().pop_first() {
+            rounds.service.port.note(format!("can't apply --mode to {key}: {error}"));
+        }
         rounds
     }
 
@@ -365,6 +369,9 @@ impl Rounds {
             self.apply_newest().await?
         };
         let (Topic { open, changes, .. }, folder) = (&mut self.topic, &mut self.service.folder);
+        for (key, error) in folder.apply_mode() {
+            fates.errors.entry(key).or_insert_with(|| format!("can't apply --mode: {error}"));
+        }
         folder.inspect(open)?;
         open.retain(|key| {
             let is_lost = !changes.contains_key(key) && folder.content(key).is_some();

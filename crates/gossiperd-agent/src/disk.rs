@@ -46,6 +46,10 @@ pub(super) trait Disk: Send {
     /// The permissions of the file or the folder at a path. For a link, they are its target's.
     fn access(&self, path: &str) -> Option<Access>;
 
+    /// Gives a key's file `--mode`, but only if it is a regular file with this hash. Returns whether nothing is left to do, because
+    /// the file has that mode, or because there is no such flag.
+    fn apply_mode(&self, key: &str, hash: &str) -> io::Result<bool>;
+
     /// A number that changes whenever someone touches a key's file. It reads no contents.
     fn fingerprint(&self, key: &str) -> u64;
 

@@ -62,6 +62,8 @@ pub(super) struct Folder {
     /// The files of the records.
     manifest: Manifest,
     patrol: Patrol,
+    /// The keys whose files this process hasn't seen with `--mode` yet.
+    unknown_modes: BTreeSet<String>,
 }
 
 impl Folder {
@@ -80,7 +82,9 @@ impl Folder {
         }
         state.meta.is_unfilled |= state.records.is_empty();
         let manifest = Manifest::of(&state.records);
-        let mut folder = Self { tree, state, store, manifest, patrol: Patrol::default() };
+        let unknown_modes = state.records.keys().cloned().collect();
+        let mut folder =
+            Self { tree, state, store, manifest, patrol: Patrol::default(), unknown_modes };
         folder.recover()?;
         let folders = folder.vanished(folder.state.folders.iter().map(String::as_str));
         folder.edit(Edit { folders, ..Edit::default() })?;
@@ -185,6 +189,13 @@ impl Folder {
         let contents =
             edit.records.iter().map(|(key, it)| (key, it.as_ref().and_then(Record::content)));
         let diff = self.diff(contents);
+        // `--take-over` can make a file the agent's own without writing it.
+        let is_owned = |record: Option<&Record>| record.is_some_and(|it| it.hash.is_some());
+        for (key, record) in &edit.records {
+            if is_owned(record.as_ref()) && !is_owned(self.state.records.get(key)) {
+                self.unknown_modes.insert(key.clone());
+            }
+        }
         self.store.save(&*self.tree, &mut self.state, edit)?;
         self.manifest.apply(&diff, &self.state.records);
         Ok(())

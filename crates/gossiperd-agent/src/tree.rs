@@ -1,5 +1,6 @@
 //! The file operations of `sync`. None of them can leave the folder.
 
+mod mode;
 mod names;
 mod staging;
 
@@ -232,6 +233,10 @@ impl Disk for Tree {
         }
         let file = openat(folder, name, FILE.difference(OFlags::NOFOLLOW), Mode::empty()).ok()?;
         Access::of(&file.into()).ok()
+    }
+
+    fn apply_mode(&self, key: &str, hash: &str) -> io::Result<bool> {
+        self.layout.mode.map_or(Ok(true), |mode| self.set_mode_if_unedited(key, hash, mode))
     }
 
     fn fingerprint(&self, key: &str) -> u64 {

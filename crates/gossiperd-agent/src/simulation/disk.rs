@@ -69,6 +69,10 @@ impl Disk for Memory {
         self.contents().files.contains_key(path).then(Access::default)
     }
 
+    fn apply_mode(&self, _: &str, _: &str) -> io::Result<bool> {
+        Ok(true)
+    }
+
     fn fingerprint(&self, key: &str) -> u64 {
         self.contents()
             .files

@@ -56,7 +56,7 @@ pub(crate) struct SyncArgs {
     #[arg(long)]
     pub(crate) take_over: bool,
 
-    /// The mode of written files, such as 640; by default, a file keeps its permissions, and a new one
+    /// The mode of the agent's files, such as 640; by default, a file keeps its permissions, and a new one
     /// gets 644 less the umask, or its folder's default ACL
     #[arg(long, value_name = "OCTAL", value_parser = mode)]
     pub(crate) mode: Option<u32>,

@@ -1,4 +1,4 @@
-//! Without `--mode`, no change lets more people read a file.
+//! Without `--mode`, no change lets more people read a file. With it, each file of the agent has that mode.
 
 use std::process::Command;
 
@@ -37,6 +37,44 @@ fn a_file_that_replaces_a_link_is_as_private_as_its_target() {
     symlink("../secret", it.path("key")).unwrap();
     it.restart(true, None);
     assert_eq!((it.apply(&["key=new"]).len(), mode(&it, "key")), (0, 0o600));
+}
+
+#[test]
+fn a_start_gives_its_mode_to_the_unedited_files_of_the_agent_and_to_no_others() {
+    // The second mode is wider than the present one.
+    for (is_staged, wanted) in [(false, 0o600), (false, 0o664), (true, 0o600)] {
+        let mut it = Machine::new();
+        it.settings.stage = is_staged.then(|| "canary".into());
+        it.source.is_caught_up = true;
+        it.restart(false, Some(0o640));
+        fs::write(it.path("theirs"), "1").unwrap();
+        let values = it.news(&["own=1", "d/own=1", "edited=1", "link=1", "moved/a=1", "theirs=1"]);
+        it.round(values.clone());
+        fs::write(it.path("edited"), "mine").unwrap();
+        for key in ["link", "moved"] {
+            fs::rename(it.path(key), it.path(&format!("../{key}"))).unwrap();
+            symlink(format!("../{key}"), it.path(key)).unwrap();
+        }
+        chmod(&it, "theirs", 0o640);
+        it.hooks();
+
+        // No node has answered yet.
+        it.restart(false, Some(wanted));
+        assert_eq!(["own", "d/own"].map(|key| mode(&it, key)), [wanted; 2]);
+        it.round(values.clone());
+        assert_eq!(
+            ["edited", "../link", "../moved/a", "theirs"].map(|key| mode(&it, key)),
+            [0o640; 4]
+        );
+        assert_eq!((mode(&it, "d"), it.hooks()), (0o750, String::new()));
+
+        fs::write(it.path("edited"), "1").unwrap();
+        it.apply(&[]);
+        assert_eq!(mode(&it, "edited"), wanted);
+        it.restart(true, Some(wanted));
+        it.round(values);
+        assert_eq!(mode(&it, "theirs"), wanted);
+    }
 }
 
 #[cfg(target_os = "linux")]

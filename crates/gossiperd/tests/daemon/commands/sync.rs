@@ -6,6 +6,7 @@ mod clusters;
 mod durability;
 mod holds;
 mod lagging;
+mod modes;
 mod new_machines;
 mod nginx;
 mod processes;

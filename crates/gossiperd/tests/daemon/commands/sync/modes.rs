@@ -1,0 +1,61 @@
+//! At its start, an agent applies `--mode` to the files that it has written.
+
+use std::os::unix::fs::MetadataExt as _;
+
+use super::*;
+
+fn mode(cluster: &Cluster) -> u32 {
+    fs::metadata(cluster.path("web/key")).unwrap().mode() & 0o777
+}
+
+#[test]
+fn each_kind_of_start_applies_the_mode_without_a_hook() {
+    let cluster = Cluster::new();
+    let mut node = cluster.node("a", &[]);
+    set(&node, "key", "secret");
+    let (url, folder) = (format!("--url={}", node.api.url()), cluster.path("web"));
+    fs::create_dir(&folder).unwrap();
+    stdout(&["sync", "t", &folder, "--once", "--mode=644", &url], "");
+    let hooks = ["--check=false", "--reload=false"];
+    stdout(&[&["sync", "t", &folder, "--once", "--mode=600", &url], &hooks[..]].concat(), "");
+    assert_eq!(mode(&cluster), 0o600);
+
+    node.kill();
+    let flag_sets = [
+        &[][..],
+        &["--take-over"],
+        &["--stage=canary"],
+        &["--health=true"],
+        &["--state-dir=state"],
+    ];
+    for (flags, wanted) in flag_sets.into_iter().zip([0o640, 0o400, 0o664, 0o600, 0o644]) {
+        let flag = format!("--mode={wanted:o}");
+        let _agent = Agent::new(&cluster, "web", &[&node], &[flags, &hooks, &[&flag]].concat());
+        wait_until(&flag, || mode(&cluster) == wanted);
+    }
+}
+
+#[test]
+fn a_mode_that_cannot_be_applied_is_a_failure_until_it_can() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let url = format!("--url={}", node.api.url());
+    set(&node, "key", "secret");
+    let Some(mut once) = unprivileged(&cluster) else { return };
+    once.args(["sync", "t", &cluster.path("web"), "--once", "--mode=644", &url]);
+    assert!(once.status().unwrap().success());
+    let owner = fs::metadata(cluster.path("web/key")).unwrap().uid();
+    chown(cluster.path("web/key"), Some(0), None).unwrap();
+
+    let command = unprivileged(&cluster).unwrap();
+    let _agent = Agent::of(command, &cluster, "web", &[&node], &["--mode=600"]);
+    wait_for_agents(&node, "t", 1);
+    let lines = agent_lines(1, &["set", "t", "key", "secret", WAIT, &url]);
+    assert!(
+        lines.starts_with("web  failed: can't apply --mode: Operation not permitted"),
+        "{lines}"
+    );
+    chown(cluster.path("web/key"), Some(owner), None).unwrap();
+    stdout(&["set", "t", "key", "secret", WAIT, &url], "");
+    assert_eq!(mode(&cluster), 0o600);
+}
