@@ -249,6 +249,18 @@ fn the_pace_leaves_out_the_round_trip_and_the_time_behind_an_earlier_frame() {
 }
 
 #[test]
+fn an_empty_value_ahead_of_a_large_one_does_not_count_for_the_pace() {
+    let mut relay = Dialogue::in_star(0, 3, keeping());
+    relay.add_kept(1, 0);
+    relay.receive(2, push_kept(&[id(2, 2)], MEGABYTE));
+    let to_origin = relay.take_if(|sent| sent.to == 2);
+    to_origin.iter().for_each(|sent| relay.acknowledge(sent));
+    relay.wait_sending_to(700, &[1]);
+    let (to, rumors, pace) = (NodeId(1), vec![id(2, 2)], Duration::from_millis(700));
+    assert_eq!(relief_notices(&mut relay), [(2, Notice::Slow { to, rumors, pace })]);
+}
+
+#[test]
 fn a_measurement_counts_the_acknowledged_bytes_and_not_the_delay_of_the_answer() {
     let mut origin = Dialogue::in_star(0, 2, keeping());
     origin.add_kept(1, BULK);
