@@ -16,6 +16,8 @@ from network import NODES, ONE_WAY
 FOLLOWERS = [node for node in NODES if node != LEADER]
 # The seconds between two flags of a cluster. The writers take turns.
 INTERVAL = 0.2
+# At this rate, gossiperd sends no direct copies.
+BUSY_INTERVAL = 0.02
 BULK_VALUES, BULK_SIZE = 5, 1_000_000
 # 10 Mbit/s, in bytes per second.
 SLOW_RATE = 10_000_000 / 8
@@ -26,11 +28,12 @@ async def write_flags(
     writers: Sequence[int],
     seconds: float,
     is_over: Callable[[], bool] = lambda: False,
+    interval: float = INTERVAL,
 ) -> list[Change]:
     start, changes = time.monotonic(), []
-    for turn, writer in zip(range(round(seconds / INTERVAL)), itertools.cycle(writers)):
+    for turn, writer in zip(range(round(seconds / interval)), itertools.cycle(writers)):
         # Without the jitter, all writes would have the same phase to the servers' timers.
-        await asyncio.sleep(start + (turn + random.random() / 2) * INTERVAL - time.monotonic())
+        await asyncio.sleep(start + (turn + random.random() / 2) * interval - time.monotonic())
         if is_over():
             break
         changes.append(cluster.write(writer))
@@ -84,6 +87,14 @@ async def failure(fail: Callable[[Cluster], None], cluster: Cluster, phase: floa
     return [max(await delays(await write_flags(cluster, FOLLOWERS, 20), FOLLOWERS))]
 
 
+async def busy(cluster: Cluster, phase: float) -> list[float]:
+    """A busy cluster is healthy at first. Then its hub or leader goes silent."""
+    before = await delays(await write_flags(cluster, NODES, 10, interval=BUSY_INTERVAL))
+    asyncio.get_running_loop().call_later(3 + phase, silence, cluster)
+    flags = await write_flags(cluster, FOLLOWERS, 8, interval=BUSY_INTERVAL)
+    return [statistics.median(before), max(await delays(flags, FOLLOWERS))]
+
+
 async def partition(cluster: Cluster, phase: float) -> list[float]:
     """A follower is cut off. The lengths vary, because recovery depends on timers that back off."""
     isolated = cluster.network.isolated = FOLLOWERS[-1]
@@ -119,6 +130,13 @@ CASES = {
     "heavy-loss": Case(partial(lossy, 0.05), {"5% packet loss, p99": ONE_WAY}),
     "crash": Case(partial(failure, crash), {"the hub or leader crashes, worst": ONE_WAY}),
     "silence": Case(partial(failure, silence), {"the hub or leader goes silent, worst": ONE_WAY}),
+    "busy": Case(
+        busy,
+        {
+            "50 changes per second, median": ONE_WAY,
+            "the same, while the hub or leader goes silent, worst": ONE_WAY,
+        },
+    ),
     "partition": Case(partition, {"catching up after a partition of 20 to 40 s": ONE_WAY}),
     "bulk": Case(
         bulk,

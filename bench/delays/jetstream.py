@@ -1,12 +1,12 @@
 """Three servers of NATS, with key-value buckets of three replicas.
 
 The servers have their default timeouts, and use TLS among themselves, as gossiperd encrypts its
-traffic. Where NATS leaves a choice to chance or to its client, it gets the favorable one:
+traffic. Where NATS leaves a placement or a retry to chance or to its client, it gets a good one:
 
 - Each watcher's consumer runs on the watcher's own server. NATS would choose any replica, which
   can cost another hop, and a failure of that replica would stall the watch.
 - The bulk data has a bucket of its own, whose leader is the node that writes it. So each value
-  crosses the network twice instead of three times, and avoids the links of the flags' leader.
+  crosses the network twice instead of three times. Both buckets belong to one account.
 - A writer repeats a flag after half a second without an answer, and doesn't back off.
 """
 
