@@ -17,7 +17,7 @@ pub enum Via {
     Published = 0,
     /// Its neighbor in the tree has pushed it.
     Tree = 1,
-    /// Another node has pushed it, and has bypassed a silent one.
+    /// Another node has pushed it, and has bypassed a silent or slow one.
     Direct = 2,
     /// The tree hadn't brought it when the node compared its messages with a peer.
     Gossip = 3,

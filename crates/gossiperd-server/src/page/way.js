@@ -2,7 +2,7 @@
 
 const VIAS = {
   tree: { name: "Tree", how: "through the tree", means: "the usual path, from neighbor to neighbor" },
-  direct: { name: "Direct delivery", how: "by direct delivery", means: "the sender bypassed a node that didn't answer" },
+  direct: { name: "Direct delivery", how: "by direct delivery", means: "the sender bypassed a node that didn't answer, or whose link was slow" },
   gossip: { name: "Gossip", how: "by gossip", means: "anti-entropy between two nodes found it missing" },
   catch_up: { name: "Catching up", how: "by catching up", means: "the node was offline, and fetched what it had missed" },
 };
