@@ -26,6 +26,7 @@ mod recall;
 mod removals;
 mod shortcuts;
 mod syncs;
+mod wakeups;
 mod writes;
 mod zones;
 

@@ -74,7 +74,7 @@ use sources::Sources;
 use space::{NearlyFull, Quota};
 use tail::{Tails, Visible};
 use topic::Shown;
-use topics::{Topics, wake};
+use topics::Topics;
 
 /// Reads the log. Clones share it.
 ///
@@ -90,6 +90,8 @@ struct Shared {
     sources: Lock<Sources>,
     /// `None` if the log is only in memory.
     disk: Option<Arc<dyn Read + Send + Sync>>,
+    /// Is held from the release of the index until its subscribers are woken.
+    waking: Lock<()>,
     overflow: Overflow,
     /// Whether the [`Room`] was full at the last tick. Otherwise, a publish needn't lock the index.
     was_room_full: AtomicBool,
@@ -175,7 +177,8 @@ impl Log {
         let sources = Lock::new(Sources::load(None, now));
         let index = Lock::new(Index { has_payloads: true, ..Index::default() });
         let (overflow, was_room_full) = Default::default();
-        Self(Arc::new(Shared { index, sources, disk: None, overflow, was_room_full }))
+        let waking = Lock::default();
+        Self(Arc::new(Shared { index, sources, disk: None, waking, overflow, was_room_full }))
     }
 
     /// Opens the log in a folder. Also returns the offsets of the hidden messages.
@@ -191,6 +194,7 @@ impl Log {
             index: Lock::new(index),
             sources: Lock::new(sources),
             disk: Some(disk),
+            waking: Lock::default(),
             overflow: Overflow::default(),
             was_room_full: AtomicBool::default(),
         };
@@ -354,7 +358,7 @@ impl Log {
             None => {}
         }
         drop(sources);
-        wake(index);
+        self.wake(index);
         changes
     }
 
@@ -405,7 +409,7 @@ impl Log {
         self.review_budget(&mut index);
         let removed = mem::take(&mut index.messages.removed);
         drop(sources);
-        wake(index);
+        self.wake(index);
         removed
     }
 

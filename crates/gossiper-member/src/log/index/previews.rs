@@ -17,7 +17,6 @@ use super::age::Times;
 use super::entry::{Entry, Head};
 use super::messages::{OVERHEAD_BYTES, Stored};
 use super::topic::Shown;
-use super::topics::wake;
 use crate::format::fields::{put_bytes, put_number, take_number};
 use crate::format::meaning::{Meaning, hash};
 use crate::format::record::Record;
@@ -298,6 +297,6 @@ impl Log {
             }
         }
         drop(sources);
-        wake(index);
+        self.wake(index);
     }
 }

@@ -8,7 +8,6 @@ use std::{iter, mem};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
-use super::Index;
 use super::age::{Due, Second};
 use super::budget::Budget;
 use super::footprint::{Footprint, Weights};
@@ -19,6 +18,7 @@ use super::sleepers::{Moment, Sleepers, Touched};
 use super::space::Pinned;
 use super::timeline::Amount;
 use super::topic::{Effects, Lists, Topic};
+use super::{Index, Log};
 use crate::format::attribution::Crowd;
 use crate::model::numbers::Position;
 use crate::model::retention::Retentions;
@@ -149,7 +149,7 @@ pub(crate) struct Topics {
     held_internally: Held,
     /// Only the topics with subscribers, which need not exist.
     audiences: BTreeMap<Arc<str>, Audience>,
-    /// The subscribers that have news, until [`wake`] tells them.
+    /// The subscribers that have news, until [`Log::wake`] tells them.
     woken: Vec<Arc<Notify>>,
     pub(crate) sleepers: Sleepers,
     pub(super) budget: Budget,
@@ -412,7 +412,7 @@ impl Index {
 
     /// Changes a topic, which it creates if needed. Returns whether a TTL has ended.
     ///
-    /// Subscribers learn of it with the next [`wake`].
+    /// Subscribers learn of it with the next [`Log::wake`].
     pub(crate) fn change_topic(
         &mut self,
         name: &str,
@@ -553,15 +553,24 @@ impl Index {
     }
 }
 
-/// Releases the lock, and then wakes the subscribers of the topics that have changed.
-pub(crate) fn wake(mut index: MutexGuard<'_, Index>) {
-    let woken = mem::take(&mut index.topics.woken);
-    if !index.topics.sleepers.is_empty() {
-        let position = index.topics.last_active().unwrap_or_default();
-        index.topics.sleepers.settled = Moment { position, serial: index.journal.end() };
+impl Log {
+    /// Releases the lock, and then wakes the subscribers of the topics that have changed.
+    pub(super) fn wake(&self, mut index: MutexGuard<'_, Index>) {
+        let woken = mem::take(&mut index.topics.woken);
+        if !index.topics.sleepers.is_empty() {
+            let position = index.topics.last_active().unwrap_or_default();
+            index.topics.sleepers.settled = Moment { position, serial: index.journal.end() };
+        }
+        let _waking = self.0.waking.lock();
+        drop(index);
+        for news in woken {
+            news.notify_waiters();
+        }
     }
-    drop(index);
-    for news in woken {
-        news.notify_waiters();
+
+    /// Waits until the subscribers were woken for every change that this thread has seen in the log. Before, a
+    /// subscriber that has nothing to read may still lack such a change.
+    pub(crate) fn await_wakeups(&self) {
+        drop(self.0.waking.lock());
     }
 }

@@ -446,7 +446,12 @@ impl Values {
         comparison.is_behind |= is_storing;
         let is_amid_events = mem::take(&mut self.is_amid_events);
         comparison.is_open |= is_amid_events || !self.history.is_complete();
+        let before = self.status();
         self.standing.update(cx, comparison);
+        if self.status() != before {
+            // A stream vouches for its values once it has the status, and nothing left to read.
+            cx.log.await_wakeups();
+        }
         let announces_at = self.announce(cx, comparison.has_witness);
         if comparison.is_behind && is_postponed && self.fetcher.is_none() {
             // Without a fetch, the history has no values to wait for. No member is silent, either.
