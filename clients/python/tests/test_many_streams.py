@@ -13,13 +13,13 @@ from gossiper._nodes import EVENTS, Nodes, Request
 @pytest.fixture
 def counts(monkeypatch):
     """The requests by path."""
-    counts, send = Counter(), Nodes.send
+    counts, send = Counter(), Nodes.try_send
 
     def counting(self, url, request):
         counts[request.path] += 1
         return send(self, url, request)
 
-    monkeypatch.setattr(Nodes, "send", counting)
+    monkeypatch.setattr(Nodes, "try_send", counting)
     return counts
 
 

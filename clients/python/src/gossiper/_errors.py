@@ -8,12 +8,6 @@ log = logging.getLogger("gossiper")
 class GossiperError(Exception):
     """The base class. It is also raised if the client is closed, or a server isn't a node."""
 
-    # The answer wasn't a node's, but for example a proxy's login page.
-    _is_page = False
-    # The attempt that has failed was a write, and a node may have carried it out.
-    _may_have_applied = False
-    # The attempt has ended although its large body may only need more time.
-    _needs_more_time = False
     # Some attempt of the caller's write may have been applied.
     _is_in_doubt = False
 
@@ -30,7 +24,6 @@ class RefusedError(GossiperError):
 
     code: str | None = None
     """Tells refusals with the same status apart, such as "no_space" and "no_memory"."""
-    _is_from_old_node = False
 
     def __init__(self, reason: str, status: int) -> None:
         super().__init__(reason, status)

@@ -1,10 +1,11 @@
-"""Turns a failed attempt into an error. `clients/README.md` says what follows from each kind."""
+"""Turns a failed attempt into an error and a `Miss`. `_retries.py` decides what follows."""
 
 import ssl
 
 import httpx
 
 from ._errors import ConflictError, GossiperError, RefusedError, UnavailableError
+from ._retries import Cause, Miss
 from ._status import features_of
 
 # The topic has used up its space. Another node would accept the write only to replicate it back.
@@ -57,12 +58,38 @@ def error_of(url: str, response: httpx.Response, reason: str | None) -> Gossiper
         conflict = ConflictError(reason, status)
         conflict.current_id = response.headers.get("etag", "").strip('W/"') or None
         return conflict
-    refusal = RefusedError(reason or f"{url}: {response.reason_phrase}", status)
-    refusal._is_from_old_node = reason is not None and not features_of(response)
-    return refusal
+    return RefusedError(reason or f"{url}: {response.reason_phrase}", status)
 
 
-def may_have_applied(error: GossiperError, response: httpx.Response | None) -> bool:
+def miss_of(
+    url: str,
+    error: GossiperError,
+    response: httpx.Response | None,
+    *,
+    is_write: bool,
+    fits: bool,
+    is_cut_short: bool,
+) -> Miss:
+    """`fits` says that the response was a node's success, which the request has then rejected."""
+    cause, old_node_status = Cause.FINAL, None
+    if isinstance(error, UnavailableError):
+        cause = Cause.UNTRUSTED if is_untrusted(error) else Cause.UNAVAILABLE
+    elif response is not None and not fits:
+        if response.is_success or reason_and_code(response)[0] is None:
+            cause = Cause.PAGE
+        elif isinstance(error, RefusedError) and not features_of(response):
+            old_node_status = error.status
+    return Miss(
+        url,
+        cause,
+        error,
+        may_have_applied=is_write and _may_have_applied(error, response),
+        needs_more_time=is_cut_short and response is None,
+        old_node_status=old_node_status,
+    )
+
+
+def _may_have_applied(error: GossiperError, response: httpx.Response | None) -> bool:
     """Whether a node may have carried out a request that has failed with this error."""
     if response is None:
         # The error of a closed client has no cause.

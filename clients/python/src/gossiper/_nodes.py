@@ -20,11 +20,12 @@ from ._failures import (
     error_of,
     is_denial,
     is_untrusted,
-    may_have_applied,
+    miss_of,
     reason_and_code,
 )
 from ._pools import Pool, Pools
 from ._probes import Probes
+from ._retries import Cause, Fail, Miss, Pause, Policy, leaves_doubt, next_step, parts_max
 from ._routes import Routes
 from ._search import STRANDED_FOR, Search
 from ._status import ISOLATED, Status, features_of
@@ -41,18 +42,10 @@ PAUSE_MIN, PAUSE_MAX = 0.05, 2.0
 LAST_LOOK = 0.5
 # A turn ends after these seconds, so that a hung node behind a load balancer can't take all turns.
 OPENING_TURN = 1.0
-# A large write's first attempt gets this many further timeouts, and each retry twice as many.
-# Behind a load balancer, a healthy node may answer the probes for a frozen one.
-FIRST_PARTS_MAX = 3
-NOT_IMPLEMENTED = 501
 
 
 class NotCaughtUpError(GossiperError):
     """`/v1/caught-up` has timed out. That is no reason to leave the node."""
-
-
-class TooOldError(UnavailableError):
-    """The node lacks a feature, and has done nothing. Another one may have it."""
 
 
 @dataclass
@@ -285,7 +278,7 @@ class Nodes:
         self._failures.clear()
         return result
 
-    async def open(self, url: str, request: Request) -> httpx.Response:
+    async def open(self, url: str, request: Request) -> httpx.Response | Miss:
         """Waits for a turn, and tries once to open an event stream. The caller must close it."""
         turns = (await self.pools.current()).openings[url]
         await turns.acquire()
@@ -293,49 +286,56 @@ class Nodes:
         with ExitStack() as turn:
             turn.callback(turns.release)
             turn.callback(asyncio.get_running_loop().call_later(OPENING_TURN, turn.close).cancel)
-            return await self.send(url, request)
+            return await self.try_send(url, request)
 
     async def send(self, url: str, request: Request) -> httpx.Response:
+        """Like `try_send`, for callers that need only the error of a miss."""
+        outcome = await self.try_send(url, request)
+        if isinstance(outcome, Miss):
+            raise outcome.error
+        return outcome
+
+    async def try_send(self, url: str, request: Request) -> httpx.Response | Miss:
         """Makes one attempt. The caller must close an event stream."""
         if request.needs and request.needs not in self.features.get(url, ()):
-            await self._send(url, MEMBERS)
-            self._require(url, request.needs)
-        try:
-            if not (request.optional and url in self._refuses_optional):
-                query = request.query | request.optional
-                return await self._send(url, replace(request, query=query))
-        except RefusedError as error:
-            if not error._is_from_old_node or error.status not in (400, 404, 405):
-                raise
+            if isinstance(probe := await self._send(url, MEMBERS), Miss):
+                return probe
+            if too_old := self._require(url, request.needs):
+                return too_old
+        if not (request.optional and url in self._refuses_optional):
+            query = request.query | request.optional
+            outcome = await self._send(url, replace(request, query=query))
+            if not (isinstance(outcome, Miss) and outcome.old_node_status in (400, 404, 405)):
+                return outcome
             # A load balancer has chosen another node, or the node was downgraded.
-            if request.needs:
-                self._require(url, request.needs)
-            if not request.optional or error.status != 400:
-                raise
+            if request.needs and (too_old := self._require(url, request.needs)):
+                return too_old
+            if not request.optional or outcome.old_node_status != 400:
+                return outcome
             self._refuses_optional.add(url)
-        response = await self._send(url, request)
-        self._refuses_optional.discard(url)
-        return response
+        outcome = await self._send(url, request)
+        if not isinstance(outcome, Miss):
+            self._refuses_optional.discard(url)
+        return outcome
 
-    def _require(self, url: str, feature: str) -> None:
-        if feature not in self.features[url]:
-            self.avoid(url)
-            raise TooOldError(f"{url} lacks the feature {feature!r}: upgrade the node")
+    def _require(self, url: str, feature: str) -> Miss | None:
+        if feature in self.features[url]:
+            return None
+        self.avoid(url)
+        error = UnavailableError(f"{url} lacks the feature {feature!r}: upgrade the node")
+        return Miss(url, Cause.TOO_OLD, error)
 
-    async def _send(self, url: str, request: Request) -> httpx.Response:
+    async def _send(self, url: str, request: Request) -> httpx.Response | Miss:
         """Repeats a refused request if the token or the CA has changed in its file."""
         used = self._routes.credentials
-        try:
-            return await self._send_once(url, request)
-        except GossiperError as error:
-            if not (is_denial(error) or is_untrusted(error)):
-                raise
+        outcome = await self._send_once(url, request)
+        if isinstance(outcome, Miss) and (is_denial(outcome.error) or is_untrusted(outcome.error)):
             self._routes.reload()
-            if self._routes.credentials == used:
-                raise
-        return await self._send_once(url, request)
+            if self._routes.credentials != used:
+                return await self._send_once(url, request)
+        return outcome
 
-    async def _send_once(self, url: str, request: Request) -> httpx.Response:
+    async def _send_once(self, url: str, request: Request) -> httpx.Response | Miss:
         pool = await self.pools.current()
         http = pool.http[url]
         # With `params`, httpx 0.27.0 would send the name `a%20b` as `a b`.
@@ -359,9 +359,10 @@ class Nodes:
         vigil = Vigil(timeout, len(request.body or b""), request.parts_max, request.work_max)
         silence = (lambda: math.inf) if request.timeout < self.timeout else vigil.silence
         response: httpx.Response | None = None
+        fits = False
 
         async def exchange() -> httpx.Response:
-            nonlocal response
+            nonlocal response, fits
             answer = http.send(built, auth=self._routes.logins[url], stream=True)
             if vigil.is_long:
                 others = [partial(self._answers, pool, it) for it in self._urls if it != url]
@@ -370,37 +371,41 @@ class Nodes:
                 response = await answer
                 if not (is_stream and _fits(request, response)):
                     await vigil.read(response)
-            self._check(url, request, response)
+            if not (fits := _fits(request, response)):
+                raise self._error_of(url, response)
+            self._observe(url, response)
+            request.check(response)
             return response
 
         try:
             response = await self.attempt(url, timeout + request.wait, exchange, 0, silence)
         except GossiperError as error:
-            error._may_have_applied = request.method != "GET" and may_have_applied(error, response)
-            error._needs_more_time = vigil.needs_more_time and response is None
-            raise
+            is_write = request.method != "GET"
+            return miss_of(
+                url,
+                error,
+                response,
+                is_write=is_write,
+                fits=fits,
+                is_cut_short=vigil.needs_more_time,
+            )
         if request.may_move and url in self._isolated and not pool.is_closed:
             self._search(pool, url)
         return response
 
-    def _check(self, url: str, request: Request, response: httpx.Response) -> None:
-        """Raises an error unless the response is a node's success."""
-        if _fits(request, response):
-            self._observe(url, response)
-            request.check(response)
-            return
+    def _error_of(self, url: str, response: httpx.Response) -> GossiperError:
+        """Takes note of an answer that isn't a node's success, and returns its error."""
         reason, code = (None, None) if response.is_success else reason_and_code(response)
         if reason is None:
             self.avoid(url)
         else:
             self._observe(url, response)
         if code == "not_caught_up":
-            raise NotCaughtUpError(reason)
+            return NotCaughtUpError(reason)
         error = error_of(self._routes.describe(url), response, reason)
-        error._is_page = reason is None
         if isinstance(error, RefusedError):
             error.code = code
-        raise error
+        return error
 
     async def _answers(self, pool: Pool, url: str) -> bool:
         """Whether a probe is answered, even by a proxy's error. It has no time limit."""
@@ -417,84 +422,72 @@ class Nodes:
         self, request: Request, *, retry: bool = True, retry_for: float | None = None
     ) -> httpx.Response:
         """Retries until the time is up, and at least until there was one attempt per node."""
-        errors: list[GossiperError] = []
+        policy = Policy(self.count, retry, request.may_repeat)
+        seconds = self.retry_for if retry_for is None else retry_for
+        misses: list[Miss] = []
         try:
-            return await self._retry(request, errors, retry, retry_for)
+            return await self._retry(request, policy, seconds, misses)
         except GossiperError as error:
-            # No later attempt can disprove that an earlier one was applied.
-            if any(it._may_have_applied for it in [*errors, error]):
-                error._is_in_doubt = True
+            error._is_in_doubt = leaves_doubt(misses)
             raise
 
     async def _retry(
-        self, request: Request, errors: list[GossiperError], retry: bool, retry_for: float | None
+        self, request: Request, policy: Policy, seconds: float, misses: list[Miss]
     ) -> httpx.Response:
-        """Adds the error of each failed attempt to `errors`."""
+        """Carries out the steps that `next_step` chooses, and adds each miss to `misses`."""
         start = time.monotonic()
-        end = start + (self.retry_for if retry_for is None else retry_for)
         pool = await self.pools.current()
         turns = pool.slow_turns if request.wait or request.work_max else pool.turns
-        untrusted, too_old = set(), set()
         tried: set[str] = set()
-        page: GossiperError | None = None
-        request = replace(request, parts_max=FIRST_PARTS_MAX if retry else math.inf)
         # A node that has answered a write has the last word on it.
-        may_repeat = request.method == "GET"
-
-        async def moves_on(url: str) -> bool:
-            """Leaves an isolated node, and returns whether to repeat the request."""
-            nonlocal may_repeat
-            # The client may be closing, and the caller must still get its answer.
-            with suppress(GossiperError):
-                if may_repeat and await self._leave_for(request, url):
-                    may_repeat = False
-                    return True
-            return False
-
+        may_ask_again = request.method == "GET"
         while True:
+            request = replace(request, parts_max=parts_max(policy, misses))
             must_wait = turns.locked()
             async with turns:
-                if must_wait and time.monotonic() >= max(end, start + self.timeout):
+                if must_wait and time.monotonic() >= start + max(seconds, self.timeout):
                     self.check_outage()
-                url = self.current
-                try:
-                    if self._must_ask(request):
-                        await self._ask_first(request, tried)
-                    await self._leave_for(request, self.current)
-                    tried.add(url := self.current)
-                    response = await self.send(url, request)
-                    if not await moves_on(url):
-                        return response
+                url, outcome = await self._choose_and_send(request, tried)
+                if may_ask_again and await self._leave_after(request, url, outcome):
+                    may_ask_again = False
                     continue
-                except GossiperError as error:
-                    if not (isinstance(error, UnavailableError) or error._is_page):
-                        # An isolated node can also be wrong about a missing key.
-                        if isinstance(error, RefusedError) and await moves_on(url):
-                            continue
-                        raise
-                    errors.append(error)
-                    has_tried_all = len(errors) >= self.count
-                    if not isinstance(error, UnavailableError):
-                        page = error
-                    if is_untrusted(error):
-                        untrusted.add(url)
-                    if isinstance(error, TooOldError):
-                        too_old.add(url)
-                        if len(too_old) == self.count:
-                            raise RefusedError(str(error), NOT_IMPLEMENTED) from None
-                        if not has_tried_all:
-                            continue
-                    if not retry or (error._may_have_applied and not request.may_repeat):
-                        raise
-                    if error._needs_more_time:
-                        request.parts_max *= 2
-                        continue
-                    if has_tried_all and page:
-                        raise page from None
-                    if (has_tried_all and time.monotonic() >= end) or len(untrusted) == self.count:
-                        raise
-                    log.info("%s; retrying", error)
-            await pause(len(errors))
+            if not isinstance(outcome, Miss):
+                return outcome
+            misses.append(outcome)
+            step = next_step(policy, misses, is_late=time.monotonic() >= start + seconds)
+            if isinstance(step, Fail):
+                raise step.error
+            if isinstance(step, Pause):
+                log.info("%s; retrying", outcome.error)
+                await pause(len(misses))
+
+    async def _choose_and_send(
+        self, request: Request, tried: set[str]
+    ) -> tuple[str, httpx.Response | Miss]:
+        """Makes one attempt at the best node. Returns the node's URL, and the outcome."""
+        url = self.current
+        try:
+            if self._must_ask(request):
+                await self._ask_first(request, tried)
+        except UnavailableError as error:
+            return url, Miss(url, Cause.UNAVAILABLE, error)
+        await self._leave_for(request, self.current)
+        tried.add(url := self.current)
+        return url, await self.try_send(url, request)
+
+    async def _leave_after(
+        self, request: Request, url: str, outcome: httpx.Response | Miss
+    ) -> bool:
+        """Leaves an isolated node that has answered. Returns whether the client has moved."""
+        if isinstance(outcome, Miss):
+            # An isolated node can also be wrong about a missing key.
+            is_refusal = outcome.cause is Cause.FINAL and isinstance(outcome.error, RefusedError)
+            if not is_refusal:
+                return False
+        # The client may be closing, and the caller must still get its answer.
+        with suppress(GossiperError):
+            return await self._leave_for(request, url)
+        return False
 
     def awaits_token(self, error: GossiperError | None) -> bool:
         """Whether the error is a refusal that a new token in the token file can end."""

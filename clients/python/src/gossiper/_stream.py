@@ -11,6 +11,7 @@ from ._cursors import Event, MessageCursor
 from ._errors import GossiperError, UnavailableError, log
 from ._failures import is_untrusted
 from ._nodes import EVENTS, Nodes, Request, pause
+from ._retries import Cause, Miss
 from ._search import PATIENCE
 from ._status import ISOLATED, Status
 from ._tasks import cancel
@@ -92,7 +93,7 @@ class Outage:
         self._failed: set[str] = set()
         self._untrusted: set[str] = set()
         self._pages: set[str] = set()
-        """The URLs that have shown a page in this outage."""
+        """The URLs whose last answer in this outage was a page."""
 
     @property
     def is_total(self) -> bool:
@@ -105,12 +106,20 @@ class Outage:
         self._failed.clear()
         self._pages.clear()
 
+    def unwrap(self, outcome: httpx.Response | Miss) -> httpx.Response:
+        """Returns the response of an attempt, or raises its error for the caller to `fail` with."""
+        if not isinstance(outcome, Miss):
+            return outcome
+        if outcome.cause is Cause.PAGE:
+            self._pages.add(outcome.url)
+        elif outcome.cause is Cause.FINAL:
+            self._pages.discard(outcome.url)
+        raise outcome.error
+
     def fail(self, url: str, error: GossiperError) -> None:
         """Raises the error if it ends the subscription."""
         if not isinstance(error, UnavailableError):
-            if error._is_page:
-                self._pages.add(url)
-            has_other_url = error._is_page and len(self._pages) < self._nodes.count
+            has_other_url = url in self._pages and len(self._pages) < self._nodes.count
             if not (has_other_url or (self.has_begun and self._nodes.may_pass(error))):
                 raise error
             self._nodes.avoid(url)
@@ -228,6 +237,6 @@ class Stream:
         if self._nodes.idle_timeout < PATIENT:
             request.optional = {"heartbeat": f"{max(int(self._nodes.idle_timeout / 3), 1)}s"}
         request.optional["status"] = "true"
-        response = await self._nodes.open(url, request)
+        response = self._outage.unwrap(await self._nodes.open(url, request))
         self._observe(Status.of(response))
         return Connection(url, response)

@@ -33,8 +33,9 @@ from ._models import (
     json_of,
     revision_of,
 )
-from ._nodes import BYTES, NOT_IMPLEMENTED, Request
+from ._nodes import BYTES, Request
 from ._opening import Opening
+from ._retries import NOT_IMPLEMENTED
 from ._subscription import Subscription
 from ._view import View
 from ._writes import add_condition, send_once

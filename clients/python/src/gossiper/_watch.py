@@ -205,7 +205,7 @@ class Watch:
         # opens, because a load balancer may fail every second request.
         if replica.records and self._nodes.features.get(url) == set() and self._waited_for != url:
             with suppress(NotCaughtUpError):
-                await self._nodes.send(url, WAIT_UNTIL_CAUGHT_UP)
+                self.outage.unwrap(await self._nodes.try_send(url, WAIT_UNTIL_CAUGHT_UP))
             self._waited_for = url
         response = await self._open(url, request)
         self._connection, self._waited_for, self._reported = Connection(url, response), None, None
@@ -224,12 +224,13 @@ class Watch:
             savings["resume"] = f"{replica.away}s"
         if savings and url not in self._refuses_savings and self._nodes.features.get(url) != set():
             try:
-                return await self._nodes.open(url, replace(request, query=request.query | savings))
+                thrifty = replace(request, query=request.query | savings)
+                return self.outage.unwrap(await self._nodes.open(url, thrifty))
             except RefusedError as error:
                 if error.status != 400:
                     raise
                 self._refuses_savings.add(url)
-        response = await self._nodes.open(url, request)
+        response = self.outage.unwrap(await self._nodes.open(url, request))
         self._refuses_savings.clear()
         return response
 
