@@ -1,14 +1,21 @@
-// Turns a failed attempt into an error. `clients/README.md` says what follows from each kind.
+// Turns a failed attempt into an error and a `Miss`. `retries.js` decides what follows.
 
 import { ConflictError, GossiperError, RefusedError, UnavailableError } from "./errors.js";
+import { Miss } from "./retries.js";
+import { featuresOf } from "./status.js";
 import { isUntrusted } from "./tls.js";
 
 // The topic has used up its space. Another node would accept the write only to replicate it back.
 const INSUFFICIENT_STORAGE = 507;
 const PRECONDITION_FAILED = 412;
 
-/** The errors for answers that weren't a node's, such as a proxy's login page. @type {WeakSet<any>} */
-export const pages = new WeakSet();
+/**
+ * How far an attempt has come.
+ * @typedef {object} Exchange
+ * @property {boolean} isWrite The client has begun to send a write.
+ * @property {Response} [response]
+ * @property {boolean} isPage The response wasn't a node's.
+ */
 
 /**
  * Releases up to 0.6.0 send no codes. This is the only function that knows their sentences.
@@ -50,10 +57,29 @@ export function errorOf(url, { ok, status, statusText, headers }, error) {
 }
 
 /**
+ * @param {string} url @param {GossiperError} error @param {Exchange} exchange
+ * @param {boolean} isCutShort The node has answered probes until the attempt's time was up.
+ */
+export function missOf(url, error, { isWrite, response, isPage }, isCutShort) {
+  const miss = new Miss(url, causeOf(error, isPage), error);
+  miss.mayHaveApplied = isWrite && mayHaveApplied(error, response);
+  miss.needsMoreTime = isWrite && isCutShort && !response;
+  const isFromOldNode = response && !isPage && featuresOf(response.headers).length === 0;
+  if (isFromOldNode && error instanceof RefusedError) miss.oldNodeStatus = error.status;
+  return miss;
+}
+
+/** @param {GossiperError} error @param {boolean} isPage */
+function causeOf(error, isPage) {
+  if (error instanceof UnavailableError) return isUntrusted(error) ? "untrusted" : "unavailable";
+  return isPage ? "page" : "final";
+}
+
+/**
  * Whether a node may have carried out a request that has failed with this error.
  * @param {unknown} error @param {Response} [response]
  */
-export function mayHaveApplied(error, response) {
+function mayHaveApplied(error, response) {
   if (!response) return !isUntrusted(error) && !isUnconnected(error);
   return response.ok || (response.status >= 500 && response.status !== INSUFFICIENT_STORAGE);
 }

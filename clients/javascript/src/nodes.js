@@ -4,8 +4,9 @@ import { KNOWN_FOR, REFUSED, choose } from "./choice.js";
 import { Credentials } from "./credentials.js";
 import { decoder, milliseconds, search } from "./encoding.js";
 import { GossiperError, RefusedError, UnavailableError, isDenial } from "./errors.js";
-import { codeOf, describe, errorOf, mayHaveApplied, pages } from "./failures.js";
+import { codeOf, describe, errorOf, missOf } from "./failures.js";
 import { Probes } from "./probes.js";
+import { Miss, leavesDoubt, nextStep, partsMax } from "./retries.js";
 import { STRANDED_FOR, Search } from "./search.js";
 import { TIMER_MAX, onAbort } from "./signals.js";
 import { featuresOf, statusOf } from "./status.js";
@@ -25,11 +26,9 @@ const LAST_LOOK = 500;
 const OPENINGS_MAX = 32;
 // A turn ends after this time, so that a hung node behind a load balancer can't take all turns.
 const OPENING_TURN = 1000;
-// A large write's first attempt gets this many further timeouts, and each retry twice as many.
-// Behind a load balancer, a healthy node may answer the probes for a frozen one.
-const FIRST_PARTS_MAX = 3;
-export const NOT_IMPLEMENTED = 501;
 const MEMBERS = { path: "/v1/members", field: "members" };
+
+/** @import { Exchange } from "./failures.js" */
 
 /** @typedef {{ close(): Promise<void> }} Closable */
 /** @typedef {{ status: number, body: any, headers: Headers, hasOptional?: boolean }} Answer */
@@ -60,16 +59,6 @@ const MEMBERS = { path: "/v1/members", field: "members" };
  * @property {boolean} [isIdempotent] The write has no idempotency key, but a second copy would
  *   change nothing.
  */
-
-/** The node lacks a feature, and has done nothing. Another one may have it. */
-class TooOldError extends UnavailableError {}
-
-/** The refusals that came from nodes of version 0.4 or earlier. @type {WeakSet<object>} */
-const fromOldNodes = new WeakSet();
-/** The errors of writes that a node may have carried out. @type {WeakSet<any>} */
-const maybeApplied = new WeakSet();
-/** The errors of attempts whose large body may only need more time. @type {WeakSet<any>} */
-const cutShort = new WeakSet();
 
 export class Nodes {
   /** The features in each node's last answer. @type {Map<string, string[]>} */
@@ -176,8 +165,8 @@ export class Nodes {
   }
 
   /**
-   * Moves to the best node that answers, and throws if none does. A node can answer and still fail
-   * the write, so the nodes that were `tried` skip a turn.
+   * Moves to the best node that answers, and returns a miss if none does. A node can answer and
+   * still fail the write, so the nodes that were `tried` skip a turn.
    * @param {Request} request @param {Set<string>} tried
    */
   async #askFirst({ signal, timeout = Infinity }, tried) {
@@ -185,7 +174,6 @@ export class Nodes {
     const urls = untried.length > 0 ? untried : this.#urls;
     const [first, stop] = [this.current, new AbortController()];
     const stopListening = onAbort(signal, () => stop.abort());
-    /** @type {unknown} */
     let failure = new UnavailableError(`no answer for ${timeout} ms`);
     const ask = async (/** @type {string} */ url) => {
       try {
@@ -204,7 +192,7 @@ export class Nodes {
     this.check(signal);
     if (!choice) {
       tried.clear();
-      throw failure;
+      return new Miss(first, "unavailable", failure);
     }
     const { url, isCurrent } = choice;
     if (this.#isolated.has(first)) this.#move(first, url);
@@ -257,81 +245,72 @@ export class Nodes {
 
   /** Retries until the time is up, and at least once per node. @param {Request} request */
   async request(request) {
-    /** @type {unknown[]} */
-    const errors = [];
+    /** @type {Miss[]} */
+    const misses = [];
     try {
-      return await this.#retry(request, errors);
+      return await this.#retry(request, misses);
     } catch (error) {
-      // No later attempt can disprove that an earlier one was applied.
-      if (error instanceof GossiperError && [...errors, error].some((it) => maybeApplied.has(it))) {
+      if (error instanceof GossiperError && leavesDoubt(misses)) {
         error.message += ". The request may still take effect";
       }
       throw error;
     }
   }
 
-  /** Adds the error of each failed attempt to `errors`. @param {Request} request @param {unknown[]} errors */
-  async #retry(request, errors) {
+  /**
+   * Carries out the steps that `nextStep` chooses, and adds each miss to `misses`.
+   * @param {Request} request @param {Miss[]} misses
+   */
+  async #retry(request, misses) {
     const start = performance.now();
     const end = start + (request.retryFor ?? this.retryFor);
     const turns = request.wait || request.workMax ? this.#slowTurns : this.#turns;
-    const [untrusted, tooOld, tried] = [new Set(), new Set(), new Set()];
-    /** @type {unknown} */
-    let page;
-    let partsMax = request.retry === false ? Infinity : FIRST_PARTS_MAX;
+    const mayRetry = request.retry !== false;
+    const policy = { urlCount: this.count, mayRetry, mayRepeat: mayRepeat(request) };
+    const tried = new Set();
     // A node that has answered a write has the last word on it.
     let mayAskAgain = (request.method ?? "GET") === "GET";
-    /** Leaves an isolated node, and returns whether to repeat the request. */
-    const movesOn = async (url = "") => {
-      if (!mayAskAgain || !this.#shouldLeave(url, request) || !(await this.leave(url)))
-        return false;
-      mayAskAgain = false;
-      return true;
-    };
     for (;;) {
       const mustWait = turns.isFull;
-      /** @type {string | undefined} */
-      let url;
-      try {
-        const answer = await turns.run(request.signal, async () => {
-          if (mustWait && performance.now() >= Math.max(end, start + this.timeout)) {
-            this.#checkOutage();
-          }
-          url = this.current;
-          if (this.#mustAsk(request)) await this.#askFirst(request, tried);
-          if (this.#shouldLeave(this.current, request)) await this.leave(this.current);
-          url = this.current;
-          tried.add(url);
-          return this.send(url, { ...request, partsMax });
-        });
-        if (await movesOn(url)) continue;
-        return answer;
-      } catch (error) {
-        if (!(error instanceof UnavailableError)) {
-          if (pages.has(error)) page = error;
-          // An isolated node can also be wrong about a missing key.
-          else if (error instanceof RefusedError && (await movesOn(url))) continue;
-          else throw error;
+      const { url, outcome } = await turns.run(request.signal, async () => {
+        if (mustWait && performance.now() >= Math.max(end, start + this.timeout)) {
+          this.#checkOutage();
         }
-        const hasTriedAll = errors.push(error) >= this.count;
-        if (error instanceof TooOldError) {
-          if (tooOld.add(url).size === this.count) {
-            throw new RefusedError(error.message, NOT_IMPLEMENTED);
-          }
-          if (!hasTriedAll) continue;
-        }
-        if (request.retry === false || !url) throw error;
-        if (maybeApplied.has(error) && !mayRepeat(request)) throw error;
-        if (cutShort.has(error)) {
-          partsMax *= 2;
-          continue;
-        }
-        if (hasTriedAll && page) throw page;
-        if (isUntrusted(error)) untrusted.add(url);
-        if ((hasTriedAll && performance.now() >= end) || untrusted.size === this.count) throw error;
+        return this.#chooseAndSend({ ...request, partsMax: partsMax(policy, misses) }, tried);
+      });
+      if (mayAskAgain && (await this.#leaveAfter(request, url, outcome))) {
+        mayAskAgain = false;
+        continue;
       }
-      await this.pause(errors.length, request.signal);
+      if (!(outcome instanceof Miss)) return outcome;
+      misses.push(outcome);
+      const step = nextStep(policy, misses, performance.now() >= end);
+      if (step.action === "fail") throw step.error;
+      if (step.action === "pause") await this.pause(misses.length, request.signal);
     }
+  }
+
+  /** Makes one attempt at the best node. @param {Request} request @param {Set<string>} tried */
+  async #chooseAndSend(request, tried) {
+    const miss = this.#mustAsk(request) && (await this.#askFirst(request, tried));
+    if (miss) return { url: miss.url, outcome: miss };
+    if (this.#shouldLeave(this.current, request)) await this.leave(this.current);
+    const url = this.current;
+    tried.add(url);
+    return { url, outcome: await this.trySend(url, request) };
+  }
+
+  /**
+   * Leaves an isolated node that has answered. Returns whether the client has moved.
+   * @param {Request} request @param {string} url @param {Answer | Miss} outcome
+   */
+  async #leaveAfter(request, url, outcome) {
+    if (outcome instanceof Miss) {
+      // An isolated node can also be wrong about a missing key.
+      const isRefusal = outcome.cause === "final" && outcome.error instanceof RefusedError;
+      if (!isRefusal) return false;
+    }
+    return this.#shouldLeave(url, request) && this.leave(url);
   }
 
   /**
@@ -354,7 +333,7 @@ export class Nodes {
    */
   async open(url, request) {
     const { answer } = await this.#openings[url].run(request.signal, async () => {
-      const answer = this.send(url, request);
+      const answer = this.trySend(url, request);
       const ended = answer.catch(() => {});
       await this.#within(OPENING_TURN, undefined, () => ended).catch(() => {});
       // A bare promise would be awaited, and so keep the turn.
@@ -364,38 +343,49 @@ export class Nodes {
   }
 
   /**
-   * Makes one attempt. The caller must cancel the body of an event stream.
+   * Like `trySend`, for callers that need only the error of a miss.
    * @param {string} url @param {Request} request
-   * @returns {Promise<Answer>}
    */
   async send(url, request) {
-    const { needs, optional, signal } = request;
-    if (needs && !this.features.get(url)?.includes(needs)) {
-      await this.#send(url, { ...MEMBERS, signal });
-      this.#require(url, needs);
-    }
-    try {
-      if (!(optional && this.#refusesOptional.has(url))) {
-        const query = { ...request.query, ...optional };
-        return { ...(await this.#send(url, { ...request, query })), hasOptional: true };
-      }
-    } catch (error) {
-      if (!(error instanceof RefusedError) || !fromOldNodes.has(error)) throw error;
-      // A load balancer has chosen another node, or the node was downgraded.
-      if (needs && [400, 404, 405].includes(error.status)) this.#require(url, needs);
-      if (!optional || error.status !== 400) throw error;
-      this.#refusesOptional.add(url);
-    }
-    const answer = await this.#send(url, request);
-    this.#refusesOptional.delete(url);
-    return answer;
+    const outcome = await this.trySend(url, request);
+    if (outcome instanceof Miss) throw outcome.error;
+    return outcome;
   }
 
-  /** @param {string} url @param {string} feature */
+  /**
+   * Makes one attempt. The caller must cancel the body of an event stream.
+   * @param {string} url @param {Request} request
+   * @returns {Promise<Answer | Miss>}
+   */
+  async trySend(url, request) {
+    const { needs, optional, signal } = request;
+    if (needs && !this.features.get(url)?.includes(needs)) {
+      const probe = await this.#send(url, { ...MEMBERS, signal });
+      const miss = probe instanceof Miss ? probe : this.#require(url, needs);
+      if (miss) return miss;
+    }
+    if (!(optional && this.#refusesOptional.has(url))) {
+      const query = { ...request.query, ...optional };
+      const outcome = await this.#send(url, { ...request, query });
+      if (!(outcome instanceof Miss)) return { ...outcome, hasOptional: true };
+      if (![400, 404, 405].includes(outcome.oldNodeStatus ?? 0)) return outcome;
+      // A load balancer has chosen another node, or the node was downgraded.
+      const tooOld = needs && this.#require(url, needs);
+      if (tooOld) return tooOld;
+      if (!optional || outcome.oldNodeStatus !== 400) return outcome;
+      this.#refusesOptional.add(url);
+    }
+    const outcome = await this.#send(url, request);
+    if (!(outcome instanceof Miss)) this.#refusesOptional.delete(url);
+    return outcome;
+  }
+
+  /** Returns a miss if the node lacks the feature. @param {string} url @param {string} feature */
   #require(url, feature) {
-    if (this.features.get(url)?.includes(feature)) return;
+    if (this.features.get(url)?.includes(feature)) return undefined;
     this.avoid(url);
-    throw new TooOldError(`${url} lacks the feature "${feature}": upgrade the node`);
+    const error = new UnavailableError(`${url} lacks the feature "${feature}": upgrade the node`);
+    return new Miss(url, "tooOld", error);
   }
 
   /**
@@ -406,17 +396,15 @@ export class Nodes {
     const credentials = this.#credentials;
     if (!credentials.isLoaded) await credentials.load();
     const { revision } = credentials;
-    try {
-      return await this.#sendOnce(url, request);
-    } catch (error) {
-      if (!isDenial(error) && !isUntrusted(error)) throw error;
+    const outcome = await this.#sendOnce(url, request);
+    if (outcome instanceof Miss && (isDenial(outcome.error) || isUntrusted(outcome.error))) {
       await credentials.load();
-      if (credentials.revision === revision) throw error;
+      if (credentials.revision !== revision) return this.#sendOnce(url, request);
     }
-    return this.#sendOnce(url, request);
+    return outcome;
   }
 
-  /** @param {string} url @param {Request} request @returns {Promise<Answer>} */
+  /** @param {string} url @param {Request} request @returns {Promise<Answer | Miss>} */
   async #sendOnce(url, request) {
     const { path, method = "GET", query = {}, body, headers, expects, wait = 0 } = request;
     const timeout = Math.min(this.timeout, request.timeout ?? Infinity);
@@ -424,11 +412,10 @@ export class Nodes {
     const silence = timeout < this.timeout ? undefined : vigil.silence;
     // A proxy that compresses a stream can hold events back. Browsers drop this header.
     const encoding = expects === EVENTS ? { "accept-encoding": "identity" } : undefined;
-    /** @type {Response | undefined} */
-    let response;
-    let wasSent = false;
+    /** @type {Exchange} */
+    const seen = { isWrite: false, isPage: false };
     const exchange = async (/** @type {AbortSignal} */ signal) => {
-      wasSent = true;
+      seen.isWrite = method !== "GET";
       let answer = this.#fetch(url + path + search(query), {
         method,
         body,
@@ -443,32 +430,29 @@ export class Nodes {
         const others = this.#urls.filter((it) => it !== url).map((it) => this.#probeOf(it));
         answer = vigil.wait(answer, this.#probeOf(url), others);
       }
-      response = await answer;
-      return this.#read(url, request, response, vigil);
+      seen.response = await answer;
+      return this.#read(url, request, seen.response, vigil, seen);
     };
     try {
       return await this.attempt(url, timeout + wait, request.signal, exchange, 0, silence);
     } catch (error) {
-      const isWrite = wasSent && method !== "GET" && error instanceof GossiperError;
-      if (isWrite && mayHaveApplied(error, response)) maybeApplied.add(error);
-      if (isWrite && vigil.needsMoreTime && !response) cutShort.add(error);
-      throw error;
+      if (!(error instanceof GossiperError) || error === request.signal?.reason) throw error;
+      return missOf(url, error, seen, vigil.needsMoreTime);
     }
   }
 
   /**
    * Throws unless the response is a node's success.
    * @param {string} url @param {Request} request @param {Response} response @param {Vigil} vigil
-   * @returns {Promise<Answer>}
+   * @param {Exchange} seen @returns {Promise<Answer>}
    */
-  async #read(url, request, response, vigil) {
+  async #read(url, request, response, vigil, seen) {
     const { expects = JSON_TYPE, field } = request;
     const { ok, status, headers } = response;
     const page = () => {
-      const error = errorOf(url, response);
       this.avoid(url);
-      pages.add(error);
-      return error;
+      seen.isPage = true;
+      return errorOf(url, response);
     };
     if (!ok) {
       const refusal = await vigil.read(response).then(parse, () => undefined);
@@ -478,7 +462,6 @@ export class Nodes {
       if (code && code === request.tolerates) return { status, headers, body: undefined };
       const error = errorOf(url, response, reason);
       if (error instanceof RefusedError) error.code = code;
-      if (featuresOf(headers).length === 0) fromOldNodes.add(error);
       throw error;
     }
     const type = headers.get("content-type")?.toLowerCase() ?? "";

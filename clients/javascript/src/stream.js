@@ -1,14 +1,14 @@
 // Reads server-sent events over as many connections as it takes.
 
 import { GossiperError, UnavailableError, mayPass } from "./errors.js";
-import { pages } from "./failures.js";
 import { EVENTS } from "./nodes.js";
+import { Miss } from "./retries.js";
 import { PATIENCE, settlesWithin } from "./search.js";
 import { statusOf, statusOfEvent } from "./status.js";
 import { isUntrusted } from "./tls.js";
 
 /** @import { Event, MessageCursor } from "./cursors.js" */
-/** @import { Nodes } from "./nodes.js" */
+/** @import { Answer, Nodes } from "./nodes.js" */
 
 // From this `idleTimeout` on, the nodes' own heartbeat of 15 seconds is frequent enough.
 const PATIENT = 35_000;
@@ -78,7 +78,7 @@ export class Outage {
   #failed = new Set();
   /** @type {Set<string>} */
   #untrusted = new Set();
-  /** The URLs that have shown a page in this outage. @type {Set<string>} */
+  /** The URLs whose last answer in this outage was a page. @type {Set<string>} */
   #pages = new Set();
 
   /** @param {Nodes} nodes @param {number} retryFor */
@@ -99,11 +99,22 @@ export class Outage {
     this.#pages.clear();
   }
 
+  /**
+   * Returns the answer of an attempt, or throws its error for the caller to `fail` with.
+   * @param {Answer | Miss} outcome
+   */
+  unwrap(outcome) {
+    if (!(outcome instanceof Miss)) return outcome;
+    if (outcome.cause === "page") this.#pages.add(outcome.url);
+    else if (outcome.cause === "final") this.#pages.delete(outcome.url);
+    throw outcome.error;
+  }
+
   /** Throws the error if it ends the subscription. @param {string} url @param {unknown} error */
   fail(url, error) {
     if (!(error instanceof GossiperError)) throw error;
     if (!(error instanceof UnavailableError)) {
-      const hasOtherUrl = pages.has(error) && this.#pages.add(url).size < this.#nodes.count;
+      const hasOtherUrl = this.#pages.has(url) && this.#pages.size < this.#nodes.count;
       const mayEnd = mayPass(error) || this.#nodes.awaitsToken(error);
       if (!(hasOtherUrl || (this.hasBegun && mayEnd))) throw error;
     }
@@ -239,7 +250,8 @@ export class Stream {
     const { idleTimeout } = this.#nodes;
     const heartbeat = `${Math.max(Math.floor(idleTimeout / 3000), 1)}s`;
     const optional = { ...(idleTimeout < PATIENT && { heartbeat }), status: "true" };
-    const { body, headers } = await this.#nodes.open(url, { ...request, optional });
+    const outcome = await this.#nodes.open(url, { ...request, optional });
+    const { body, headers } = this.#outage.unwrap(outcome);
     this.#observe(statusOf(headers));
     return new Connection(url, body);
   }

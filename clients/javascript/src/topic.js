@@ -17,7 +17,8 @@ import { RefusedError } from "./errors.js";
 import { exportOf, parse, planOf } from "./export.js";
 import { Hold } from "./hold.js";
 import { Listing } from "./listing.js";
-import { BYTES, NOT_IMPLEMENTED } from "./nodes.js";
+import { BYTES } from "./nodes.js";
+import { NOT_IMPLEMENTED } from "./retries.js";
 import { View } from "./view.js";
 import { sendOnce, withCondition } from "./writes.js";
 

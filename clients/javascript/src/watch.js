@@ -197,7 +197,7 @@ export class Watch {
     // A node that can't report its status gets a moment to catch up. That lasts until a stream
     // opens, because a load balancer may fail every second request.
     if (records.size > 0 && nodes.features.get(url)?.length === 0 && this.#waitedFor !== url) {
-      await nodes.send(url, { ...WAIT_UNTIL_CAUGHT_UP, signal });
+      this.outage.unwrap(await nodes.trySend(url, { ...WAIT_UNTIL_CAUGHT_UP, signal }));
       this.#waitedFor = url;
     }
     const { body, headers, hasOptional } = await this.#open(url, {
@@ -233,13 +233,14 @@ export class Watch {
     const isOld = this.#refusesSavings.has(url) || nodes.features.get(url)?.length === 0;
     if ((renewals || resume) && !isOld) {
       try {
-        return await nodes.open(url, { ...request, query: { ...request.query, renewals, resume } });
+        const query = { ...request.query, renewals, resume };
+        return this.outage.unwrap(await nodes.open(url, { ...request, query }));
       } catch (error) {
         if (!(error instanceof RefusedError) || error.status !== 400) throw error;
         this.#refusesSavings.add(url);
       }
     }
-    const answer = await nodes.open(url, request);
+    const answer = this.outage.unwrap(await nodes.open(url, request));
     this.#refusesSavings.clear();
     return answer;
   }

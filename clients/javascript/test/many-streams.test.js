@@ -42,5 +42,5 @@ test("streams open in turns, and those that hang give up their turns", async (cl
   assert.equal(counts["/v1/events"], 32);
   await waitUntil(() => counts["/v1/events"] === 100);
   nodes.close();
-  await Promise.all(opening.map((it) => assert.rejects(it, /closed/)));
+  for (const { error } of await Promise.all(opening)) assert.match(error.message, /closed/);
 });
