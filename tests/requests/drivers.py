@@ -81,6 +81,25 @@ def python(job):
                 return await topic.remove_prefix("p/")
             case "removal":
                 return await gossiper.remove_reader(job.topic)
+            case "batch":
+                return await topic.publish_batch(["one", "two"])
+            case "set_if_absent":
+                return await topic.set("new", "new", if_absent=True)
+            case "set_if_match":
+                return await topic.set("p/old", "new", if_match=(await topic.entry("p/old")).id)
+            case "remove":
+                return await topic.remove("p/old")
+            case "remove_if_match":
+                return await topic.remove("p/old", if_match=(await topic.entry("p/old")).id)
+            case "restore":
+                return await topic.restore("p/old")
+            case "import":
+                return await topic.import_keys('{"key":"a","payload":""}', prune=True)
+            case "hold":
+                return await topic.hold("new", "new", ttl=600)
+            case "confirm":
+                messages = topic.messages(reader=job.topic, auto_confirm=False)
+                return await messages.confirm(await anext(messages))
 
     async def main():
         options = {"timeout": job.timeout, "retry_for": job.retry_for, "token": job.token}

@@ -18,19 +18,25 @@ def response(status, kind, body, *headers):
 
 
 class Scripted(ThreadingTCPServer):
-    """Fails the requests that `is_target` selects by their first line: all, or only `once`."""
+    """Fails the requests that `is_target` selects by their first line: all, or only `once`.
+
+    After that once, the selected requests get the failure `then`.
+    """
 
     daemon_threads = True
     block_on_close = False
     request_queue_size = 64
 
-    def __init__(self, node, is_target, failure="", timeout=0.0, once=False):
+    def __init__(self, node, is_target, failure="", timeout=0.0, once=False, then=""):
         super().__init__(("127.0.0.1", 0), Handler, bind_and_activate=False)
         self.node, self.is_target, self.once = node, is_target, once
         self.is_always = failure.startswith("always ")
         self.failure = failure.removeprefix("always ")
         self.step = timeout * SLOW_TIMEOUTS / SLOW_STEPS
+        self.then = then
         self.sends = 0
+        self.heads = []
+        """The head of each selected request."""
         self.is_frozen = False
         self.ended = threading.Event()
         self.server_bind()
@@ -64,7 +70,9 @@ class Handler(StreamRequestHandler):
         is_target = server.is_target(head[0].decode())
         server.sends += is_target
         fails = server.is_always or (is_target and not (server.once and server.sends > 1))
-        failure = server.failure if fails else ""
+        failure = server.failure if fails else server.then if is_target else ""
+        if is_target:
+            server.heads.append(b"".join(head).decode())
         if b" /login " in head[0]:
             failure = "page 200"
         server.is_frozen |= failure in ("silent", "freezes")

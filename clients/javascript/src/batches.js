@@ -1,5 +1,6 @@
 // Writes any number of changes to a topic's keys, in as few requests as possible.
 
+import { addDoubt, isInDoubt, plainMessage } from "./doubt.js";
 import { concat, duration, encode, segment } from "./encoding.js";
 import { GossiperError, RefusedError, UnavailableError } from "./errors.js";
 import { randomKey, sendOnce } from "./writes.js";
@@ -42,7 +43,9 @@ export async function writeAll(nodes, path, writes, rerun, signal) {
     await job.run();
   } catch (error) {
     const note = `${job.progress}; ${rerun}`;
-    if (error instanceof GossiperError && error !== signal?.reason) throw explained(error, note);
+    if (error instanceof GossiperError && error !== signal?.reason) {
+      throw explained(error, note, job.isInDoubt);
+    }
     // The caller expects the signal's own reason.
     nodes.warn(note);
     throw error;
@@ -56,6 +59,8 @@ class Job {
   #writes;
   #signal;
   #done = 0;
+  /** The writes before this index were in a request that may still take effect. */
+  #doubted = 0;
   #bytesMax = BYTES_MAX;
   #hasWarned = false;
   /** A node remembers it for each key, so it recognizes a write in a smaller batch, too. */
@@ -71,6 +76,11 @@ class Job {
 
   get progress() {
     return `stopped after at least ${this.#done} of ${this.#writes.length} changes`;
+  }
+
+  /** Whether a write that doesn't count as done may still take effect. */
+  get isInDoubt() {
+    return this.#done < this.#doubted;
   }
 
   async run() {
@@ -104,7 +114,8 @@ class Job {
   async #sendBatch(lines) {
     const body = concat(lines);
     try {
-      await this.#send({ method: "POST", path: `${this.#path}/keys`, body, field: "ids" });
+      const path = `${this.#path}/keys`;
+      await this.#send({ method: "POST", path, body, field: "ids", isBatch: true }, lines.length);
       this.#done += lines.length;
     } catch (error) {
       if (error instanceof RefusedError && error.status === METHOD_NOT_ALLOWED) {
@@ -113,13 +124,13 @@ class Job {
         this.#warn("the node is too old to take several changes at once");
       } else if (error instanceof RefusedError && error.status === TOO_LARGE) {
         this.#bytesMax = body.length / SHRINK;
-        this.#warn(`a request of ${body.length} bytes is too large (${error.message})`);
+        this.#warn(`a request of ${body.length} bytes is too large (${plainMessage(error)})`);
       } else if (error instanceof UnavailableError) {
         // A slow link, or a proxy that hangs up on large bodies, looks like an outage. So does any
         // refusal of a proxy in a browser. If a single change gets through right away, it was none.
         await this.#sendOne(0);
         this.#bytesMax = body.length / SHRINK;
-        this.#warn(`a request of ${body.length} bytes has failed (${error.message})`);
+        this.#warn(`a request of ${body.length} bytes has failed (${plainMessage(error)})`);
       } else {
         throw error;
       }
@@ -156,9 +167,14 @@ class Job {
     }
   }
 
-  /** @param {Request} request */
-  #send(request) {
-    return sendOnce(this.#nodes, { ...request, signal: this.#signal }, this.#idempotencyKey);
+  /** Sends a request that has the next `count` writes. @param {Request} request */
+  async #send(request, count = 1) {
+    try {
+      await sendOnce(this.#nodes, { ...request, signal: this.#signal }, this.#idempotencyKey);
+    } catch (error) {
+      if (isInDoubt(error)) this.#doubted = Math.max(this.#doubted, this.#done + count);
+      throw error;
+    }
   }
 
   /** @param {string} reason */
@@ -197,13 +213,14 @@ function fieldsOf(payload) {
 
 /**
  * Returns a copy with the same class and fields. Other requests may share the original.
- * @param {GossiperError} error @param {string} note
+ * @param {GossiperError} error @param {string} note @param {boolean} hasDoubt
  */
-function explained(error, note) {
+function explained(error, note, hasDoubt) {
   const copy = Reflect.construct(
     Error,
-    [`${note}: ${error.message}`, { cause: error }],
+    [`${note}: ${plainMessage(error)}`, { cause: error }],
     error.constructor,
   );
+  if (hasDoubt) addDoubt(copy);
   return Object.assign(copy, error);
 }

@@ -13,6 +13,7 @@ const PRECONDITION_FAILED = 412;
  * How far an attempt has come.
  * @typedef {object} Exchange
  * @property {boolean} isWrite The client has begun to send a write.
+ * @property {boolean} isBatch
  * @property {Response} [response]
  * @property {boolean} isPage The response wasn't a node's.
  */
@@ -60,9 +61,9 @@ export function errorOf(url, { ok, status, statusText, headers }, error) {
  * @param {string} url @param {GossiperError} error @param {Exchange} exchange
  * @param {boolean} isCutShort The node has answered probes until the attempt's time was up.
  */
-export function missOf(url, error, { isWrite, response, isPage }, isCutShort) {
+export function missOf(url, error, { isWrite, isBatch, response, isPage }, isCutShort) {
   const miss = new Miss(url, causeOf(error, isPage), error);
-  miss.mayHaveApplied = isWrite && mayHaveApplied(error, response);
+  miss.mayHaveApplied = isWrite && mayHaveApplied(error, response, isBatch);
   miss.needsMoreTime = isWrite && isCutShort && !response;
   const isFromOldNode = response && !isPage && featuresOf(response.headers).length === 0;
   if (isFromOldNode && error instanceof RefusedError) miss.oldNodeStatus = error.status;
@@ -77,11 +78,12 @@ function causeOf(error, isPage) {
 
 /**
  * Whether a node may have carried out a request that has failed with this error.
- * @param {unknown} error @param {Response} [response]
+ * @param {unknown} error @param {Response | undefined} response @param {boolean} isBatch
  */
-function mayHaveApplied(error, response) {
+function mayHaveApplied(error, response, isBatch) {
   if (!response) return !isUntrusted(error) && !isUnconnected(error);
-  return response.ok || (response.status >= 500 && response.status !== INSUFFICIENT_STORAGE);
+  const { ok, status } = response;
+  return ok || (status >= 500 && (isBatch || status !== INSUFFICIENT_STORAGE));
 }
 
 /** Whether no connection was made. Browsers don't tell. @param {any} error @returns {boolean} */

@@ -1,7 +1,9 @@
 // Keeps a key with a TTL alive.
 
+import { addDoubt } from "./doubt.js";
 import { duration } from "./encoding.js";
 import { GossiperError, RefusedError, UnavailableError } from "./errors.js";
+import { Miss } from "./retries.js";
 import { Alarm, onAbort } from "./signals.js";
 import { isUntrusted } from "./tls.js";
 
@@ -41,6 +43,8 @@ export class Hold {
   /** @type {Request} */
   #removal;
   #renewedAt = -Infinity;
+  /** An attempt has failed, but a node may have applied it. */
+  #isInDoubt = false;
   #isStopped = false;
   #alarm = new Alarm();
   #stopListening = () => {};
@@ -78,15 +82,11 @@ export class Hold {
 
   /** @param {AbortSignal} [signal] */
   async open(signal) {
-    const end = performance.now() + this.#nodes.retryFor;
-    for (let failures = 1; this.#renewedAt === -Infinity; failures++) {
-      try {
-        this.#renewedAt = await this.#write({ ...this.#renewal, signal });
-      } catch (error) {
-        const isFinal = !(error instanceof UnavailableError) || isUntrusted(error);
-        if (isFinal || performance.now() >= end) throw error;
-        await this.#nodes.pause(failures, signal);
-      }
+    try {
+      this.#renewedAt = await this.#set(signal);
+    } catch (error) {
+      if (this.#isInDoubt) addDoubt(error, signal);
+      throw error;
     }
     this.#active.add(this);
     this.#stopListening = onAbort(signal, () => this.close());
@@ -96,6 +96,20 @@ export class Hold {
 
   close() {
     return (this.#closing ??= this.#close());
+  }
+
+  /** Retries the first write for `retryFor`. @param {AbortSignal} [signal] */
+  async #set(signal) {
+    const end = performance.now() + this.#nodes.retryFor;
+    for (let failures = 1; ; failures++) {
+      try {
+        return await this.#write({ ...this.#renewal, signal });
+      } catch (error) {
+        const isFinal = !(error instanceof UnavailableError) || isUntrusted(error);
+        if (isFinal || performance.now() >= end) throw error;
+        await this.#nodes.pause(failures, signal);
+      }
+    }
   }
 
   async #keep() {
@@ -144,12 +158,11 @@ export class Hold {
 
   /** @param {string} url @param {Request} request */
   async #send(url, request) {
-    try {
-      return await this.#nodes.send(url, request);
-    } catch (error) {
-      const isInvalid = error instanceof RefusedError && error.status === 400;
-      if (request.method !== "DELETE" || !isInvalid) throw error;
-    }
+    const outcome = await this.#nodes.trySend(url, request);
+    if (!(outcome instanceof Miss)) return outcome;
+    this.#isInDoubt ||= outcome.mayHaveApplied;
+    const isInvalid = outcome.error instanceof RefusedError && outcome.error.status === 400;
+    if (request.method !== "DELETE" || !isInvalid) throw outcome.error;
     // Nodes up to version 0.6.0 refuse a removal with a TTL.
     return this.#nodes.send(url, { ...request, query: { ...request.query, lifetime: undefined } });
   }

@@ -2,6 +2,7 @@
 
 import { KNOWN_FOR, REFUSED, choose } from "./choice.js";
 import { Credentials } from "./credentials.js";
+import { addDoubt } from "./doubt.js";
 import { decoder, milliseconds, search } from "./encoding.js";
 import { GossiperError, RefusedError, UnavailableError, isDenial } from "./errors.js";
 import { codeOf, describe, errorOf, missOf } from "./failures.js";
@@ -58,6 +59,8 @@ const MEMBERS = { path: "/v1/members", field: "members" };
  *   probes meanwhile.
  * @property {boolean} [isIdempotent] The write has no idempotency key, but a second copy would
  *   change nothing.
+ * @property {boolean} [isBatch] The write has several lines. A node that runs out of space may
+ *   store some of them.
  */
 
 export class Nodes {
@@ -250,9 +253,7 @@ export class Nodes {
     try {
       return await this.#retry(request, misses);
     } catch (error) {
-      if (error instanceof GossiperError && leavesDoubt(misses)) {
-        error.message += ". The request may still take effect";
-      }
+      if (leavesDoubt(misses)) addDoubt(error, request.signal);
       throw error;
     }
   }
@@ -413,7 +414,7 @@ export class Nodes {
     // A proxy that compresses a stream can hold events back. Browsers drop this header.
     const encoding = expects === EVENTS ? { "accept-encoding": "identity" } : undefined;
     /** @type {Exchange} */
-    const seen = { isWrite: false, isPage: false };
+    const seen = { isWrite: false, isBatch: request.isBatch ?? false, isPage: false };
     const exchange = async (/** @type {AbortSignal} */ signal) => {
       seen.isWrite = method !== "GET";
       let answer = this.#fetch(url + path + search(query), {

@@ -1,5 +1,6 @@
 // Acknowledges the messages that a reader has handled.
 
+import { keepingDoubt } from "./doubt.js";
 import { segment } from "./encoding.js";
 import { RefusedError, mayPass } from "./errors.js";
 import { EVENTS } from "./nodes.js";
@@ -182,7 +183,7 @@ export class Reader {
       if (!(error instanceof RefusedError) || error.status !== 400 || exact === portable)
         throw error;
       // The short id is from another node. The rest stays pending until the next long one.
-      await this.#store(portable, limits);
+      await keepingDoubt(error, limits.signal, () => this.#store(portable, limits));
     }
   }
 
@@ -201,8 +202,10 @@ export class Reader {
       // This node hasn't heard of the reader. Subscribing creates it.
       const query = { topic: this.#cursor.patterns, reader: this.#name };
       const create = { path: "/v1/events", query, expects: EVENTS, timeout, ...limits };
-      (await this.#nodes.request(create)).body.cancel().catch(() => {});
-      await this.#nodes.request(store);
+      await keepingDoubt(error, limits.signal, async () => {
+        (await this.#nodes.request(create)).body.cancel().catch(() => {});
+        await this.#nodes.request(store);
+      });
     }
   }
 }

@@ -71,7 +71,8 @@ export class Topic {
     // The node strips one CRLF, so a CR at the end of a payload survives.
     const end = encode("\r\n");
     const body = concat(lines.flatMap((line) => [line, end]));
-    return this.#publish({ path: `${this.#path}/batch`, field: "ids" }, body, options);
+    const request = { path: `${this.#path}/batch`, field: "ids", isBatch: lines.length > 1 };
+    return this.#publish(request, body, options);
   }
 
   /** @type {api.Topic["set"]} */

@@ -12,7 +12,7 @@ from gossiper._nodes import Nodes
 @pytest.fixture
 def attempts(monkeypatch):
     """Each attempt's request, and how many attempts were under way with it."""
-    seen, running, send = [], 0, Nodes.send
+    seen, running, send = [], 0, Nodes.try_send
 
     async def counting(self, url, request):
         nonlocal running
@@ -23,7 +23,7 @@ def attempts(monkeypatch):
         finally:
             running -= 1
 
-    monkeypatch.setattr(Nodes, "send", counting)
+    monkeypatch.setattr(Nodes, "try_send", counting)
     return seen
 
 

@@ -45,7 +45,7 @@ async def write_all(nodes: Nodes, path: str, writes: Iterable[Write], rerun: str
     try:
         await job.run()
     except GossiperError as error:
-        raise _explained(error, f"{job.progress}; {rerun}") from error
+        raise _explained(error, f"{job.progress}; {rerun}", job.is_in_doubt) from error
     except asyncio.CancelledError:
         log.warning("%s; %s", job.progress, rerun)
         raise
@@ -57,6 +57,8 @@ class _Job:
     def __init__(self, nodes: Nodes, path: str, writes: list[Write]) -> None:
         self._nodes, self._path, self._writes = nodes, path, writes
         self._done = 0
+        self._doubted = 0
+        """The writes before this index were in a request that may still take effect."""
         self._bytes_max = BYTES_MAX
         self._has_warned = False
         self._idempotency_key = uuid.uuid4().hex
@@ -65,6 +67,11 @@ class _Job:
     @property
     def progress(self) -> str:
         return f"stopped after at least {self._done} of {len(self._writes)} changes"
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether a write that doesn't count as done may still take effect."""
+        return self._done < self._doubted
 
     async def run(self) -> None:
         while self._done < len(self._writes):
@@ -92,7 +99,8 @@ class _Job:
         """If the batch doesn't get through, but a smaller one may, it only lowers the limit."""
         body = b"".join(lines)
         try:
-            await self._send(Request("POST", f"{self._path}/keys", body=body), "ids")
+            request = Request("POST", f"{self._path}/keys", body=body, is_batch=True)
+            await self._send(request, "ids", count=len(lines))
             self._done += len(lines)
         except RefusedError as error:
             if error.status == METHOD_NOT_ALLOWED:
@@ -101,7 +109,7 @@ class _Job:
                 self._warn("the node is too old to take several changes at once")
             elif error.status == TOO_LARGE:
                 self._bytes_max = len(body) // SHRINK
-                self._warn(f"a request of {len(body)} bytes is too large ({error})")
+                self._warn(f"a request of {len(body)} bytes is too large ({error._describe()})")
             else:
                 raise
         except UnavailableError as error:
@@ -109,7 +117,7 @@ class _Job:
             # If a single change gets through right away, it was none.
             await self._send_one(retry_for=0)
             self._bytes_max = len(body) // SHRINK
-            self._warn(f"a request of {len(body)} bytes has failed ({error})")
+            self._warn(f"a request of {len(body)} bytes has failed ({error._describe()})")
 
     async def _send_one(self, retry_for: float | None = None) -> None:
         """Every release has these routes, and their body is no larger than the value."""
@@ -134,10 +142,18 @@ class _Job:
             reason = f"the node is too old to take the key {write.key!r}: upgrade the node"
             raise RefusedError(reason, error.status) from None
 
-    async def _send(self, request: Request, field: str, retry_for: float | None = None) -> None:
+    async def _send(
+        self, request: Request, field: str, retry_for: float | None = None, count: int = 1
+    ) -> None:
+        """Sends a request that has the next `count` writes."""
         request.answer_has = field
-        response = await send_once(self._nodes, request, self._idempotency_key, retry_for=retry_for)
-        json_of(response, field)
+        key = self._idempotency_key
+        try:
+            json_of(await send_once(self._nodes, request, key, retry_for=retry_for), field)
+        except GossiperError as error:
+            if error._is_in_doubt:
+                self._doubted = max(self._doubted, self._done + count)
+            raise
 
     def _warn(self, reason: str) -> None:
         if not self._has_warned:
@@ -162,12 +178,13 @@ def _line_of(write: Write) -> bytes:
     return f"{ENCODER.encode(line)}\n".encode()
 
 
-def _explained(error: GossiperError, note: str) -> GossiperError:
+def _explained(error: GossiperError, note: str, is_in_doubt: bool) -> GossiperError:
     """Returns a copy with the same class and fields. Other requests may share the original."""
     explained = copy.copy(error)
+    explained._is_in_doubt = is_in_doubt
     if isinstance(explained, RefusedError):
         explained.reason = f"{note}: {explained.reason}"
         explained.args = (explained.reason, *error.args[1:])
     else:
-        explained.args = (f"{note}: {error}",)
+        explained.args = (f"{note}: {error._describe()}",)
     return explained

@@ -1,6 +1,8 @@
 """The errors of the client, and its logger."""
 
 import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 log = logging.getLogger("gossiper")
 
@@ -16,6 +18,7 @@ class GossiperError(Exception):
         return self._describe() + doubt
 
     def _describe(self) -> str:
+        """Returns the text without the doubt, which must come once, and last."""
         return super().__str__()
 
 
@@ -46,3 +49,13 @@ class UnavailableError(GossiperError):
 
     idempotency_key: str | None = None
     """If a write has failed, this key makes it safe to try again."""
+
+
+@contextmanager
+def keeping_doubt(earlier: GossiperError) -> Iterator[None]:
+    """Wraps another way to make a write that has failed. Its error gets the `earlier` doubt."""
+    try:
+        yield
+    except GossiperError as error:
+        error._is_in_doubt |= earlier._is_in_doubt
+        raise

@@ -67,6 +67,7 @@ def miss_of(
     response: httpx.Response | None,
     *,
     is_write: bool,
+    is_batch: bool,
     fits: bool,
     is_cut_short: bool,
 ) -> Miss:
@@ -83,16 +84,18 @@ def miss_of(
         url,
         cause,
         error,
-        may_have_applied=is_write and _may_have_applied(error, response),
+        may_have_applied=is_write and _may_have_applied(error, response, is_batch),
         needs_more_time=is_cut_short and response is None,
         old_node_status=old_node_status,
     )
 
 
-def _may_have_applied(error: GossiperError, response: httpx.Response | None) -> bool:
+def _may_have_applied(
+    error: GossiperError, response: httpx.Response | None, is_batch: bool
+) -> bool:
     """Whether a node may have carried out a request that has failed with this error."""
     if response is None:
         # The error of a closed client has no cause.
         return not isinstance(error.__cause__, httpx.ConnectError | httpx.ProxyError | None)
     status = response.status_code
-    return response.is_success or (status >= 500 and status != INSUFFICIENT_STORAGE)
+    return response.is_success or (status >= 500 and (is_batch or status != INSUFFICIENT_STORAGE))

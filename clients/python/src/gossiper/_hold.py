@@ -15,6 +15,7 @@ from ._failures import is_untrusted
 from ._nodes import Nodes, Request, pause
 from ._pools import Pool
 from ._renewals import Lane
+from ._retries import Miss
 
 # A renewal begins after a third of the TTL, and gives each node a sixth. So three nodes can fail.
 RENEW_AFTER, ATTEMPT = 1 / 3, 1 / 6
@@ -45,6 +46,8 @@ class Hold:
         # With the TTL, nodes forget the removal as soon as they would forget an expiry.
         self._removal = Request("DELETE", path, query, timeout=max(limit, REACH_MAX))
         self._renewed_at = -math.inf
+        self._is_in_doubt = False
+        """An attempt has failed, but a node may have applied it."""
         self._stop = asyncio.Event()
         self._pool: Pool | None = None
         self._task: asyncio.Task[None] | None = None
@@ -68,19 +71,26 @@ class Hold:
 
     async def _open(self) -> Self:
         self._pool = await self._nodes.pools.current()
+        try:
+            await self._set()
+        except GossiperError as error:
+            error._is_in_doubt = self._is_in_doubt
+            raise
+        self._pool.residents[id(self)] = self
+        self._task = asyncio.create_task(self._keep())
+        return self
+
+    async def _set(self) -> None:
+        """Retries the first write for `retry_for`."""
         end, failures = time.monotonic() + self._nodes.retry_for, 0
         while True:
             try:
-                await self._renew()
-                break
+                return await self._renew()
             except UnavailableError as error:
                 if time.monotonic() >= end or is_untrusted(error):
                     raise
             failures += 1
             await pause(failures)
-        self._pool.residents[id(self)] = self
-        self._task = asyncio.create_task(self._keep())
-        return self
 
     async def _keep(self) -> None:
         assert self._pool
@@ -157,11 +167,13 @@ class Hold:
         return stored_at
 
     async def _send(self, url: str, request: Request) -> httpx.Response:
-        try:
-            return await self._nodes.send(url, request)
-        except RefusedError as error:
-            if request.method != "DELETE" or error.status != 400:
-                raise
+        outcome = await self._nodes.try_send(url, request)
+        if not isinstance(outcome, Miss):
+            return outcome
+        self._is_in_doubt |= outcome.may_have_applied
+        is_invalid = isinstance(outcome.error, RefusedError) and outcome.error.status == 400
+        if request.method != "DELETE" or not is_invalid:
+            raise outcome.error
         # Nodes up to version 0.6.0 refuse a removal with a TTL.
         query = {name: it for name, it in request.query.items() if name != "lifetime"}
         return await self._nodes.send(url, replace(request, query=query))

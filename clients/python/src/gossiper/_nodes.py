@@ -75,6 +75,8 @@ class Request:
     """How long the node may work on the request, provided that it answers probes meanwhile."""
     is_idempotent: bool = False
     """The write has no idempotency key, but a second copy would change nothing."""
+    is_batch: bool = False
+    """The write has several lines. A node that runs out of space may store some of them."""
     answer_has: str | None = None
     """A field of every JSON answer. It tells a node of version 0.4 from another server."""
 
@@ -386,6 +388,7 @@ class Nodes:
                 error,
                 response,
                 is_write=is_write,
+                is_batch=request.is_batch,
                 fits=fits,
                 is_cut_short=vigil.needs_more_time,
             )

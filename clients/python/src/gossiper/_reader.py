@@ -10,7 +10,7 @@ from typing import Any
 
 from ._arguments import segment
 from ._cursors import MessageCursor, Progress
-from ._errors import GossiperError, RefusedError, log
+from ._errors import GossiperError, RefusedError, keeping_doubt, log
 from ._nodes import EVENTS, Nodes, Request
 
 # Seconds between acknowledgements while messages are waiting. It is a guess.
@@ -152,7 +152,8 @@ class Reader:
             if error.status != 400 or exact == portable:
                 raise
             # The short id is from another node. The rest stays pending until the next long one.
-            await self._store(portable, retry_for)
+            with keeping_doubt(error):
+                await self._store(portable, retry_for)
 
     async def _store(self, position: str, retry_for: float | None) -> None:
         body = json.dumps({"position": position}).encode()
@@ -169,5 +170,6 @@ class Reader:
             # This node hasn't heard of the reader. Subscribing creates it.
             query = {"topic": self._cursor.patterns, "reader": self._name}
             create = Request("GET", "/v1/events", query, expects=EVENTS, timeout=timeout)
-            await (await self._nodes.request(create, retry_for=retry_for)).aclose()
-            await self._nodes.request(store, retry_for=retry_for)
+            with keeping_doubt(error):
+                await (await self._nodes.request(create, retry_for=retry_for)).aclose()
+                await self._nodes.request(store, retry_for=retry_for)

@@ -92,6 +92,7 @@ class Topic:
         # The node strips one CRLF, so a CR at the end of a payload survives.
         body = b"".join(line + b"\r\n" for line in lines)
         request = self._write("POST", "batch", body, reach, zones, reach_timeout)
+        request.is_batch = len(lines) > 1
         response = await send_once(self._nodes, request, idempotency_key)
         answer = json_of(response, "ids")
         return BatchReceipt(ids=answer["ids"], **_reach(response, answer))
