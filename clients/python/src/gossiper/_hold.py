@@ -16,6 +16,7 @@ from ._nodes import Nodes, Request, pause
 from ._pools import Pool
 from ._renewals import Lane
 from ._retries import Miss
+from ._tasks import finish
 
 # A renewal begins after a third of the TTL, and gives each node a sixth. So three nodes can fail.
 RENEW_AFTER, ATTEMPT = 1 / 3, 1 / 6
@@ -180,7 +181,7 @@ class Hold:
 
     async def _close_once(self) -> None:
         self._closing = self._closing or asyncio.create_task(self._close())
-        await asyncio.shield(self._closing)
+        await finish(self._closing, self._nodes.timeout)
 
     async def _close(self) -> None:
         assert self._pool and self._task

@@ -392,6 +392,11 @@ class Nodes:
                 fits=fits,
                 is_cut_short=vigil.needs_more_time,
             )
+        except asyncio.CancelledError:
+            # A stream may have opened in the same moment, and no caller will get it.
+            if response is not None:
+                await response.aclose()
+            raise
         if request.may_move and url in self._isolated and not pool.is_closed:
             self._search(pool, url)
         return response

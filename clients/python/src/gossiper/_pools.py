@@ -6,10 +6,13 @@ from collections.abc import AsyncGenerator, Callable, Coroutine
 from typing import Any, NamedTuple, Protocol
 from weakref import WeakSet
 
+import anyio
+
 from ._errors import GossiperError, log
 from ._renewals import Renewals
 from ._routes import Routes
 from ._search import Search
+from ._tasks import finish
 
 # How many streams connect to one node at a time. Hundreds of TLS handshakes would all time out.
 OPENINGS_MAX = 32
@@ -34,7 +37,8 @@ class Home(NamedTuple):
             await work()
         elif self.pid == os.getpid() and self.loop.is_running():
             future = asyncio.run_coroutine_threadsafe(work(), self.loop)
-            await asyncio.wait([asyncio.wrap_future(future)], timeout=timeout)
+            with anyio.CancelScope(shield=True):
+                await asyncio.wait([asyncio.wrap_future(future)], timeout=timeout)
 
 
 class Closable(Protocol):
@@ -118,6 +122,11 @@ class Pools:
         return self._pools[home]
 
     async def aclose(self, timeout: float) -> None:
+        if self._pools:
+            await finish(asyncio.create_task(self._close(timeout)), timeout)
+        self._is_closed = True
+
+    async def _close(self, timeout: float) -> None:
         pools = list(self._pools.values())
         try:
             # These end first, because they still send acknowledgements and removals.

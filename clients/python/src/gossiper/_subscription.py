@@ -13,7 +13,7 @@ from ._nodes import Nodes
 from ._pools import Home, Pool
 from ._reader import Reader
 from ._stream import Stream
-from ._tasks import cancel
+from ._tasks import cancel, finish
 from ._watch import Watch
 
 T = TypeVar("T")
@@ -171,7 +171,7 @@ class Subscription(Generic[T]):
 
     async def _close_once(self) -> None:
         self._closing = self._closing or asyncio.create_task(self._close())
-        await asyncio.shield(self._closing)
+        await finish(self._closing, self._nodes.timeout)
 
     async def _close(self) -> None:
         try:

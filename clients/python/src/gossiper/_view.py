@@ -11,7 +11,7 @@ from ._follower import Follower
 from ._models import Change
 from ._nodes import Nodes
 from ._pools import Pool
-from ._tasks import cancel
+from ._tasks import cancel, finish
 
 Callback = Callable[[Change], object]
 C = TypeVar("C", bound=Callback)
@@ -113,6 +113,7 @@ class View(BaseView):
         self._pool: Pool | None = None
         self._task: asyncio.Task[None] | None = None
         self._calling: asyncio.Task[None] | None = None
+        self._closing: asyncio.Task[None] | None = None
         follower.notify = self._notify
 
     async def __aenter__(self) -> Self:
@@ -125,25 +126,31 @@ class View(BaseView):
         """Stops following. The view keeps its values, and is no longer current."""
         self._is_closed = True
         if self._pool:
-            await self._pool.home.close(self._close, self._nodes.timeout)
+            await self._pool.home.close(self._close_once, self._nodes.timeout)
 
     async def _open(self) -> Self:
         self._pool = await self._nodes.pools.current()
         try:
             await self._follower.start()
         except BaseException:
-            await self._follower.close()
+            await self._close_once()
             raise
         self._pool.residents[id(self)] = self
         self._task = asyncio.create_task(self._follower.follow())
         return self
 
+    async def _close_once(self) -> None:
+        self._closing = self._closing or asyncio.create_task(self._close())
+        await finish(self._closing, self._nodes.timeout)
+
     async def _close(self) -> None:
-        task, self._task = self._task, None
-        if task and self._pool:
-            await cancel(task)
+        assert self._pool
+        try:
+            if self._task:
+                await cancel(self._task)
             await self._follower.close()
-            del self._pool.residents[id(self)]
+        finally:
+            self._pool.residents.pop(id(self), None)
 
     def _notify(self, changes: list[Change]) -> None:
         if self._callbacks:

@@ -1,0 +1,110 @@
+"""Everything that closes finishes closing, although anyio cancels each further `await`."""
+
+import asyncio
+import os
+from contextlib import suppress
+
+import anyio
+import pytest
+from cluster import NEWEST, free_address
+
+from gossiper import Gossiper
+
+
+def connections(node):
+    """Counts the connections of this process to the node, also those that wait in a pool."""
+    links = set()
+    for name in os.listdir("/proc/self/fd"):
+        with suppress(OSError):
+            links.add(os.readlink(f"/proc/self/fd/{name}"))
+    with open("/proc/self/net/tcp") as table:
+        rows = [line.split() for line in table]
+    port = f":{int(node.address.partition(':')[2]):04X}"
+    return sum(row[2].endswith(port) and f"socket:[{row[9]}]" in links for row in rows)
+
+
+OPENERS = {
+    "view": lambda topic: topic.view(),
+    "latest": lambda topic: topic.latest(),
+    "messages": lambda topic: topic.messages(),
+    "history": lambda topic: topic.history(),
+    "reader": lambda topic: topic.messages(reader="r"),
+    "hold": lambda topic: topic.hold("held", "1", ttl=600),
+}
+
+
+@pytest.mark.parametrize("name", OPENERS)
+def test_a_cancelled_block_ends_only_when_its_object_has_closed(cluster, name):
+    node = cluster.node(program=NEWEST)
+
+    async def main():
+        async with Gossiper(node.url, timeout=120) as gossiper:
+            topic = gossiper.topic("t")
+            with anyio.CancelScope() as visitor:
+                async with OPENERS[name](topic):
+                    visitor.cancel()
+                    await asyncio.Event().wait()
+            assert asyncio.all_tasks() == {asyncio.current_task()}
+            # A hold's connection returns to the pool.
+            assert connections(node) == before + (name == "hold")
+            assert await topic.get("held") is None
+
+    before = connections(node)
+    asyncio.run(main())
+
+
+def test_a_cancelled_client_closes_all_that_it_has_opened(cluster):
+    node = cluster.node(program=NEWEST)
+
+    async def main():
+        with anyio.CancelScope() as visitor:
+            async with Gossiper(node.url, timeout=120) as gossiper:
+                for opener in OPENERS.values():
+                    await opener(gossiper.topic("t")).__aenter__()
+                visitor.cancel()
+                await asyncio.Event().wait()
+        assert connections(node) == before
+
+    before = connections(node)
+    asyncio.run(main())
+    assert cluster.client(node).topic("t").get("held") is None
+
+
+def test_a_view_that_is_cancelled_while_it_opens_leaves_no_connection(cluster):
+    # This node waits for its seed, so it opens the stream, but never sends the values.
+    node = cluster.node(f"--join={free_address()}", program=NEWEST)
+
+    async def main():
+        async with Gossiper(node.url, timeout=120) as gossiper:
+            async with anyio.create_task_group() as visitor:
+                opening = gossiper.topic("t").view()
+                visitor.start_soon(opening.__aenter__)
+                while not opening._open.__self__._follower._watch.has_begun:
+                    await asyncio.sleep(0.01)
+                visitor.cancel_scope.cancel()
+            assert connections(node) == before
+
+    before = connections(node)
+    asyncio.run(main())
+
+
+def test_a_closing_that_hangs_delays_a_cancellation_only_for_the_timeout(cluster, monkeypatch):
+    async def main(url):
+        is_released = asyncio.Event()
+        async with Gossiper(url, timeout=1, retry_for=120) as gossiper:
+            view = await gossiper.topic("t").view()
+            close = view._follower.close
+
+            async def close_late():
+                await is_released.wait()
+                await close()
+
+            monkeypatch.setattr(view._follower, "close", close_late)
+            with anyio.CancelScope() as visitor:
+                visitor.cancel()
+                await view.aclose()
+            is_released.set()
+            await view.aclose()
+            assert not view._pool.residents
+
+    asyncio.run(main(cluster.node().url))
