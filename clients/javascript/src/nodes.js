@@ -424,8 +424,9 @@ export class Nodes {
         headers: { ...this.#credentials.headers, ...encoding, ...headers },
         // Following a redirect can turn a POST into a GET, which would look like a success.
         redirect: "manual",
-        // Chromium repeats the preflight of each request that bypasses its cache.
-        cache: method === "GET" ? "no-store" : "default",
+        // Chromium repeats the preflight of each request that bypasses its cache, and Cloudflare
+        // Workers refuse the mode "default" if it is named.
+        ...(method === "GET" && { cache: "no-store" }),
       });
       if (vigil.isLong) {
         const others = this.#urls.filter((it) => it !== url).map((it) => this.#probeOf(it));
