@@ -26,7 +26,8 @@ const TOO_LARGE = 413;
 const DOTS = [".", ".."];
 // `String.fromCharCode` takes its bytes as arguments, and engines limit their number.
 const ARGUMENTS_MAX = 8192;
-const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+/** It is made on first use, because Jest's jsdom lacks the class. @type {TextDecoder | undefined} */
+let strictDecoder;
 
 /**
  * Stores the values in their order, and then the removals. No key may come twice.
@@ -199,6 +200,7 @@ function lineOf({ key, payload, ttl }) {
 function fieldsOf(payload) {
   // JSON takes six bytes for most control characters.
   const isCostly = (/** @type {number} */ byte) => byte < 32 && ![8, 9, 10, 12, 13].includes(byte);
+  strictDecoder ??= new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
   try {
     if (!payload.some(isCostly)) return { payload: strictDecoder.decode(payload) };
   } catch {

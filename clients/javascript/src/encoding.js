@@ -1,11 +1,19 @@
 // Converts names and payloads to and from their form in HTTP.
 
-const encoder = new TextEncoder();
-export const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+// Jest's jsdom lacks both classes, and a test there must be able to import the client.
+/** @type {TextEncoder | undefined} */
+let encoder;
+/** @type {TextDecoder | undefined} */
+let decoder;
+
+/** Bytes that aren't UTF-8 become U+FFFD. @param {Uint8Array} bytes */
+export function decode(bytes) {
+  return (decoder ??= new TextDecoder("utf-8", { ignoreBOM: true })).decode(bytes);
+}
 
 /** Copies bytes, so that all attempts send the same. @param {string | Uint8Array} payload */
 export function encode(payload) {
-  if (typeof payload === "string") return encoder.encode(payload);
+  if (typeof payload === "string") return (encoder ??= new TextEncoder()).encode(payload);
   // `instanceof` would refuse the arrays of another realm, such as an iframe or a Jest sandbox.
   if (payload?.[Symbol.toStringTag] === "Uint8Array") return new Uint8Array(payload);
   throw new TypeError("expected a string or a Uint8Array: use JSON.stringify() for other values");
@@ -31,7 +39,7 @@ export function isEqual(one, other) {
 export function contentOf(data) {
   if (data.payload !== undefined) return { text: data.payload, payload: encode(data.payload) };
   const payload = Uint8Array.from(atob(data.payload_base64), (char) => char.charCodeAt(0));
-  return { text: decoder.decode(payload), payload };
+  return { text: decode(payload), payload };
 }
 
 /** @param {string} topic @param {any} data @returns {import("../types.js").Entry} */

@@ -3,7 +3,7 @@
 import { KNOWN_FOR, REFUSED, choose } from "./choice.js";
 import { Credentials } from "./credentials.js";
 import { addDoubt } from "./doubt.js";
-import { decoder, milliseconds, search } from "./encoding.js";
+import { decode, milliseconds, search } from "./encoding.js";
 import { GossiperError, RefusedError, UnavailableError, isDenial } from "./errors.js";
 import { codeOf, describe, errorOf, missOf } from "./failures.js";
 import { Probes } from "./probes.js";
@@ -617,7 +617,7 @@ function mayRepeat({ method = "GET", isIdempotent, headers }) {
 /** Returns nothing if the bytes aren't JSON. @param {Uint8Array} bytes */
 function parse(bytes) {
   try {
-    return JSON.parse(decoder.decode(bytes));
+    return JSON.parse(decode(bytes));
   } catch {
     return undefined;
   }

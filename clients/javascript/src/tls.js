@@ -1,6 +1,6 @@
 // A `fetch` that trusts a private CA. Node's own takes one only from the environment.
 
-import { decoder } from "./encoding.js";
+import { decode } from "./encoding.js";
 
 // A variable keeps bundlers from looking for this module when they build for a browser.
 const HTTPS = "node:https";
@@ -18,7 +18,7 @@ export class PrivateCa {
     if (!(/** @type {any} */ (globalThis).process?.versions?.node)) {
       throw new TypeError("ca works only in Node: add the CA to the browser's trust store instead");
     }
-    const texts = [ca].flat().map((it) => (ArrayBuffer.isView(it) ? decoder.decode(it) : it));
+    const texts = [ca].flat().map((it) => (ArrayBuffer.isView(it) ? decode(it) : it));
     const certificates = texts
       .join("\n")
       .match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g);

@@ -4,7 +4,7 @@ import { writeAll } from "./batches.js";
 import { Cache } from "./cache.js";
 import {
   concat,
-  decoder,
+  decode,
   duration,
   encode,
   entryOf,
@@ -100,7 +100,7 @@ export class Topic {
   /** @type {api.Topic["get"]} */
   async get(key, ...rest) {
     const value = await this.#get(key, this.#options.check("get", rest));
-    return value && decoder.decode(value);
+    return value && decode(value);
   }
 
   /** @type {api.Topic["getBytes"]} */
