@@ -6,6 +6,7 @@ import { addDoubt } from "./doubt.js";
 import { decode, milliseconds, search } from "./encoding.js";
 import { GossiperError, RefusedError, UnavailableError, isDenial } from "./errors.js";
 import { codeOf, describe, errorOf, missOf } from "./failures.js";
+import { fetchWithHttp1 } from "./http1.js";
 import { Probes } from "./probes.js";
 import { Miss, leavesDoubt, nextStep, partsMax } from "./retries.js";
 import { STRANDED_FOR, Search } from "./search.js";
@@ -508,7 +509,7 @@ export class Nodes {
   #fetch(url, request) {
     const { ca } = this.#credentials;
     if (ca && url.startsWith("https:")) return ca.fetch(url, request);
-    return fetch(url, request);
+    return fetchWithHttp1(url, request);
   }
 
   /**

@@ -2,6 +2,9 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createSecureServer } from "node:http2";
 import { promisify } from "node:util";
 import { PACKAGE, test } from "./cluster.js";
 
@@ -33,4 +36,21 @@ test("the client loads without the globals that Jest's jsdom lacks", async () =>
     const { Gossiper } = await import("gossiper");
     console.log(new Gossiper("http://127.0.0.1:8080").topic("flags").name);`;
   assert.equal(await run(program), "flags");
+});
+
+// With HTTP/2, a retry would stay on a connection that has gone silent.
+test("requests use HTTP/1.1 although the server offers HTTP/2", async (cluster) => {
+  cluster.makeCertificates();
+  const [key, cert] = ["key", "pem"].map((it) => readFileSync(`${cluster.folder}/node.${it}`));
+  const server = createSecureServer({ key, cert, allowHTTP1: true }, (request, response) => {
+    response.writeHead(200, { "content-type": "application/json" });
+    response.end(JSON.stringify({ members: [{ name: request.httpVersion }] }));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  cluster.cleanups.push(() => server.close());
+  const program = `
+    const { Gossiper } = await import("gossiper");
+    const gossiper = new Gossiper("https://127.0.0.1:${server.address().port}");
+    console.log((await gossiper.members())[0].name);`;
+  assert.equal(await run(program, { NODE_EXTRA_CA_CERTS: `${cluster.folder}/ca.pem` }), "1.1");
 });
