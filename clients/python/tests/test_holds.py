@@ -1,6 +1,7 @@
 """Many holds in one client."""
 
 import asyncio
+import time
 
 import pytest
 from cluster import NEWEST, wait_until
@@ -83,3 +84,21 @@ def test_each_outage_is_logged_once(cluster, caplog):
     assert warnings and len([it for it in warnings if "no answer" not in it]) <= 1
     node.start()
     wait_until(lambda: not failing)
+
+
+def test_a_hold_outlasts_a_test_that_freezes_the_clock(cluster, monkeypatch):
+    node = cluster.node()
+    topic = cluster.client(node).topic("t")
+    hold = topic.hold("k", "1", ttl=1)
+
+    def wait_for_renewals():
+        ids = set()
+        wait_until(lambda: ids.add((entry := topic.entry("k")) and entry.id) or len(ids) > 3)
+
+    with monkeypatch.context() as freezer:
+        # This is what freezegun does, in all threads.
+        freezer.setattr(time, "monotonic", lambda: 1.7e9)
+        wait_for_renewals()
+    wait_for_renewals()
+    node.kill()
+    wait_until(lambda: not hold.is_held)

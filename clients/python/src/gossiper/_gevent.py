@@ -17,6 +17,7 @@ import gevent
 from gevent import monkey
 from gevent.event import Event
 
+from . import _clock
 from ._forks import StepSelector
 from ._threads import is_gevent
 
@@ -92,6 +93,9 @@ class EventLoop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:
         gevent.get_hub()  # The first hub imports modules, which mustn't happen between two steps.
         super().__init__(Selector())
+
+    def time(self) -> float:
+        return _clock.now()
 
     async def getaddrinfo(
         self,

@@ -2,13 +2,13 @@
 
 import asyncio
 import math
-import time
 from contextlib import suppress
 from dataclasses import replace
 from typing import Self
 
 import httpx
 
+from . import _clock
 from ._arguments import duration
 from ._errors import GossiperError, RefusedError, UnavailableError, log
 from ._failures import is_untrusted
@@ -57,7 +57,7 @@ class Hold:
     @property
     def is_held(self) -> bool:
         """Whether a node has stored a renewal whose TTL hasn't ended."""
-        return time.monotonic() < self._renewed_at + self._ttl and not self._stop.is_set()
+        return _clock.now() < self._renewed_at + self._ttl and not self._stop.is_set()
 
     async def __aenter__(self) -> Self:
         return self
@@ -83,12 +83,12 @@ class Hold:
 
     async def _set(self) -> None:
         """Retries the first write for `retry_for`."""
-        end, failures = time.monotonic() + self._nodes.retry_for, 0
+        end, failures = _clock.now() + self._nodes.retry_for, 0
         while True:
             try:
                 return await self._renew()
             except UnavailableError as error:
-                if time.monotonic() >= end or is_untrusted(error):
+                if _clock.now() >= end or is_untrusted(error):
                     raise
             failures += 1
             await pause(failures)
@@ -98,7 +98,7 @@ class Hold:
         failing = self._pool.renewals.failing
         failures, period = 0, RENEW_AFTER * self._ttl
         while True:
-            due = self._renewed_at + period - time.monotonic()
+            due = self._renewed_at + period - _clock.now()
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._stop.wait(), max(due, min(period / 4, REACH_MAX)))
             if self._stop.is_set():
@@ -131,7 +131,7 @@ class Hold:
             if lane.lonely and lane.searches:
                 # One search is enough. If all waited for a second node, the queue would stall.
                 query = {key: it for key, it in request.query.items() if key == "lifetime"}
-                began = time.monotonic()
+                began = _clock.now()
                 try:
                     await self._send(lane.lonely, replace(request, query=query))
                     return began
@@ -151,7 +151,7 @@ class Hold:
         for url in self._nodes.urls:
             if self._stop.is_set() and request is self._renewal:
                 break
-            began = time.monotonic()
+            began = _clock.now()
             try:
                 response = await self._send(url, request)
             except GossiperError as error:

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, TypeVar
 
+from . import _clock
 from ._forks import Step, StepSelector
 
 T = TypeVar("T")
@@ -57,6 +58,9 @@ class EventLoop(asyncio.SelectorEventLoop):
 
     def __init__(self) -> None:
         super().__init__(_Selector())
+
+    def time(self) -> float:
+        return _clock.now()
 
     async def getaddrinfo(self, *args: Any, **kwargs: Any) -> Any:
         """The default uses an executor, which refuses work once the main thread has ended."""
