@@ -107,7 +107,7 @@ def test_a_flag_changes_while_a_node_hangs_and_outlasts_all_nodes(cluster):
         gossiperd(command)
         wait_until(lambda answer=answer: server.get() == answer)
     gossiperd("history")
-    wait_until(lambda: '"off"' in (cluster.folder / "flags.json").read_text())
+    wait_until(lambda: '"off"' in (cluster.folder / "flags.cache").read_text())
     server.stop()
     for node in recipe.nodes:
         node.kill()
@@ -123,7 +123,7 @@ def test_the_tests_of_the_flags_application_pass_without_a_cluster(tmp_path):
     command = [sys.executable, "-m", "pytest", "--quiet"]
     done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True)
     assert "2 passed" in done.stdout, done.stdout
-    assert not (tmp_path / "flags.json").exists()
+    assert not (tmp_path / "flags.cache").exists()
 
 
 def test_flags_are_edited_with_a_condition_and_exported(cluster):
