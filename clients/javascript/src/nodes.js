@@ -527,6 +527,8 @@ export class Nodes {
       return result;
     } catch (/** @type {any} */ error) {
       this.check(signal);
+      // The `fetch` of Next.js throws such an error to learn that a page can't be static.
+      if (typeof error?.digest === "string") throw error;
       if (error instanceof GossiperError && !(error instanceof UnavailableError)) throw error;
       this.avoid(url);
       const failure = `${url}: ${describe(error)}`;

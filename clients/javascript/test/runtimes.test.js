@@ -54,3 +54,12 @@ test("requests use HTTP/1.1 although the server offers HTTP/2", async (cluster) 
     console.log((await gossiper.members())[0].name);`;
   assert.equal(await run(program, { NODE_EXTRA_CA_CERTS: `${cluster.folder}/ca.pem` }), "1.1");
 });
+
+test("Next.js gets its own signal for a dynamic page back", async (cluster) => {
+  const topic = cluster.client(await cluster.node(), { retryFor: 0 }).topic("t");
+  const signal = Object.assign(new Error("dynamic"), { digest: "DYNAMIC_SERVER_USAGE" });
+  const { fetch } = globalThis;
+  cluster.cleanups.push(() => (globalThis.fetch = fetch));
+  globalThis.fetch = () => Promise.reject(signal);
+  await assert.rejects(topic.get("k"), (error) => error === signal);
+});
