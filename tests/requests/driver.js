@@ -22,6 +22,10 @@ const OPERATIONS = {
   remove_if_match: async (topic) => topic.remove("p/old", await ifUnchanged(topic)),
   restore: (topic) => topic.restore("p/old"),
   import: (topic) => topic.importKeys('{"key":"a","payload":""}', { prune: true }),
+  large_import: (topic) => {
+    const line = (_, key) => JSON.stringify({ key: `${key}`, payload: "x".repeat(500) });
+    return topic.importKeys(Array.from({ length: 1e4 }, line).join("\n"));
+  },
   hold: (topic) => topic.hold("new", "new", { ttl: 600_000 }),
   confirm: async (topic) => {
     const messages = topic.messages({ reader: topic.name, autoConfirm: false });

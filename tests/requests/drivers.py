@@ -95,6 +95,9 @@ def python(job):
                 return await topic.restore("p/old")
             case "import":
                 return await topic.import_keys('{"key":"a","payload":""}', prune=True)
+            case "large_import":
+                lines = (json.dumps({"key": str(it), "payload": "x" * 500}) for it in range(10**4))
+                return await topic.import_keys("\n".join(lines))
             case "hold":
                 return await topic.hold("new", "new", ttl=600)
             case "confirm":

@@ -39,7 +39,7 @@ FAILURES = [
     ("loses", "node 400", OPERATIONS),
     ("loses", "node 404", OPERATIONS),
     ("loses", "node 412", OPERATIONS),
-    ("node 507", "node 507", ["batch", "import"]),
+    ("node 507", "node 507", ["batch"]),
     ("page 429", "page 429", []),
     ("node 400", "node 400", []),
 ]
@@ -74,7 +74,8 @@ def test_the_doubt_comes_once_and_last(name, clients, cluster):
         ):
             urls = [first.url, second.url]
             ok, text = clients[name](Job(operation, urls, new_topic(node), TIMEOUT))
-        has_doubt = operation in doubted
+        # On a busy machine, the second URL can answer a probe first, and refuse the only attempt.
+        has_doubt = operation in doubted and (first.sends > 0 or failure == then)
         if ok or (text.count(DOUBT), text.endswith(DOUBT)) != (has_doubt, has_doubt):
             return f"{operation} after {failure} and {then}: {text}"
         return None
@@ -82,6 +83,14 @@ def test_the_doubt_comes_once_and_last(name, clients, cluster):
     with ThreadPoolExecutor(16) as pool:
         problems = [it for it in pool.map(problem, product(OPERATIONS, FAILURES)) if it]
     assert not problems, "\n".join(problems)
+
+
+@pytest.mark.parametrize("name", ["python", "javascript"])
+def test_an_import_that_fills_the_node_has_the_doubt(name, clients, cluster):
+    node = cluster.node("--in-memory", "--retain-total=500000")
+    ok, text = clients[name](Job("large_import", [node.url], "t", TIMEOUT))
+    assert http.get(f"{node.url}/v1/topics/t/keys/0").is_success
+    assert not ok and text.endswith(f"(HTTP 507). {DOUBT}"), text
 
 
 @pytest.mark.parametrize("name", ["python", "javascript"])

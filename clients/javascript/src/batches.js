@@ -116,7 +116,7 @@ class Job {
     const body = concat(lines);
     try {
       const path = `${this.#path}/keys`;
-      await this.#send({ method: "POST", path, body, field: "ids", isBatch: true }, lines.length);
+      await this.#send({ method: "POST", path, body, field: "ids" }, lines.length);
       this.#done += lines.length;
     } catch (error) {
       if (error instanceof RefusedError && error.status === METHOD_NOT_ALLOWED) {

@@ -8,6 +8,8 @@ import { isUntrusted } from "./tls.js";
 // The topic has used up its space. Another node would accept the write only to replicate it back.
 const INSUFFICIENT_STORAGE = 507;
 const PRECONDITION_FAILED = 412;
+// With these words, a node refuses the rest of a batch of which it has stored a part.
+const PARTLY_STORED = /has failed after [1-9]\d* of /;
 
 /**
  * How far an attempt has come.
@@ -82,6 +84,7 @@ function causeOf(error, isPage) {
  */
 function mayHaveApplied(error, response, isBatch) {
   if (!response) return !isUntrusted(error) && !isUnconnected(error);
+  if (error instanceof RefusedError && PARTLY_STORED.test(error.reason)) return true;
   const { ok, status } = response;
   return ok || (status >= 500 && (isBatch || status !== INSUFFICIENT_STORAGE));
 }

@@ -60,8 +60,8 @@ const MEMBERS = { path: "/v1/members", field: "members" };
  *   probes meanwhile.
  * @property {boolean} [isIdempotent] The write has no idempotency key, but a second copy would
  *   change nothing.
- * @property {boolean} [isBatch] The write has several lines. A node that runs out of space may
- *   store some of them.
+ * @property {boolean} [isBatch] It publishes several messages. Nodes up to 0.11.0 don't say if
+ *   they store some before a 507.
  */
 
 export class Nodes {

@@ -99,7 +99,7 @@ class _Job:
         """If the batch doesn't get through, but a smaller one may, it only lowers the limit."""
         body = b"".join(lines)
         try:
-            request = Request("POST", f"{self._path}/keys", body=body, is_batch=True)
+            request = Request("POST", f"{self._path}/keys", body=body)
             await self._send(request, "ids", count=len(lines))
             self._done += len(lines)
         except RefusedError as error:

@@ -1,5 +1,6 @@
 """Turns a failed attempt into an error and a `Miss`. `_retries.py` decides what follows."""
 
+import re
 import ssl
 
 import httpx
@@ -11,6 +12,8 @@ from ._status import features_of
 # The topic has used up its space. Another node would accept the write only to replicate it back.
 INSUFFICIENT_STORAGE = 507
 PRECONDITION_FAILED = 412
+# With these words, a node refuses the rest of a batch of which it has stored a part.
+PARTLY_STORED = re.compile(r"has failed after [1-9]\d* of ")
 
 
 def is_denial(error: GossiperError | None) -> bool:
@@ -97,5 +100,7 @@ def _may_have_applied(
     if response is None:
         # The error of a closed client has no cause.
         return not isinstance(error.__cause__, httpx.ConnectError | httpx.ProxyError | None)
+    if isinstance(error, RefusedError) and PARTLY_STORED.search(error.reason):
+        return True
     status = response.status_code
     return response.is_success or (status >= 500 and (is_batch or status != INSUFFICIENT_STORAGE))

@@ -76,7 +76,7 @@ class Request:
     is_idempotent: bool = False
     """The write has no idempotency key, but a second copy would change nothing."""
     is_batch: bool = False
-    """The write has several lines. A node that runs out of space may store some of them."""
+    """It has several messages. Nodes up to 0.11.0 don't say if they store some before a 507."""
     answer_has: str | None = None
     """A field of every JSON answer. It tells a node of version 0.4 from another server."""
 
