@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import anyio
 import pytest
-from cluster import NEWEST, free_address
+from cluster import NEWEST, Server, free_address
 
 from gossiper import Gossiper
 
@@ -108,3 +108,31 @@ def test_a_closing_that_hangs_delays_a_cancellation_only_for_the_timeout(cluster
             assert not view._pool.residents
 
     asyncio.run(main(cluster.node().url))
+
+
+@pytest.mark.parametrize("urls", [1, 2])
+@pytest.mark.parametrize("call", ["get", "set"])
+def test_a_cancelled_request_leaves_no_connection(cluster, call, urls):
+    """With several URLs, a write is cancelled while it probes the nodes."""
+
+    async def main():
+        visitor, servers, writers = anyio.CancelScope(), [], []
+
+        async def stay_silent(reader, writer):
+            writers.append(writer)
+            await reader.readuntil(b"\r\n\r\n")
+            visitor.cancel()
+
+        nodes = [Server(free_address(), []) for _ in range(urls)]
+        for node in nodes:
+            servers.append(await asyncio.start_server(stay_silent, *node.address.split(":")))
+        async with Gossiper([node.url for node in nodes], timeout=120) as gossiper:
+            topic = gossiper.topic("t")
+            with visitor:
+                await (topic.get("k") if call == "get" else topic.set("k", "v"))
+            left = sum(map(connections, nodes))
+        for each in writers + servers:
+            each.close()
+        assert left == 0
+
+    asyncio.run(main())

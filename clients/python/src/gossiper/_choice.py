@@ -60,4 +60,4 @@ async def choose(
         fallback = fallback or last_resort
         return (fallback, False) if fallback else None
     finally:
-        await asyncio.gather(*map(cancel, running))
+        await cancel(*running)

@@ -64,7 +64,7 @@ class Search:
                     waiting, timeout=left, return_when=asyncio.FIRST_COMPLETED
                 )
         finally:
-            await asyncio.gather(*map(cancel, waiting))
+            await cancel(*waiting)
 
     async def _check(self, url: str) -> None:
         with suppress(GossiperError):

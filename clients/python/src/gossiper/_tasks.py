@@ -1,9 +1,15 @@
 """Ends tasks that use httpx."""
 
 import asyncio
+import math
 from typing import Any
 
 import anyio
+
+from . import _clock
+
+# A task gets this many seconds to clean up.
+CANCEL_AGAIN_AFTER = 0.1
 
 # An event loop keeps only weak references to its tasks.
 _finishing: set[asyncio.Future[None]] = set()
@@ -23,16 +29,24 @@ async def finish(closing: asyncio.Future[None], patience: float) -> None:
     await asyncio.shield(closing)
 
 
-async def cancel(task: asyncio.Task[Any]) -> None:
+async def cancel(*tasks: asyncio.Task[Any]) -> None:
     """Repeats the cancellation, because it can get lost in httpx just as a connection opens.
 
-    The caller may be cancelled in the same way. That cancellation waits until the task has ended.
+    The caller may be cancelled in the same way. That cancellation waits until the tasks have ended.
+    It never hastens a repetition: anyio cancels the caller in each iteration of the event loop, and
+    httpx needs several iterations to close a connection.
     """
-    task.add_done_callback(lambda it: it.cancelled() or it.exception())
+    for task in tasks:
+        task.add_done_callback(lambda it: it.cancelled() or it.exception())
     interruption: asyncio.CancelledError | None = None
-    while task.cancel():
+    due = -math.inf
+    while running := [task for task in tasks if not task.done()]:
+        if (now := _clock.now()) >= due:
+            due = now + CANCEL_AGAIN_AFTER
+            for task in running:
+                task.cancel()
         try:
-            await asyncio.wait([task], timeout=0.1)
+            await asyncio.wait(running, timeout=due - now)
         except asyncio.CancelledError as error:
             interruption = error
     if interruption:

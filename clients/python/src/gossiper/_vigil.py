@@ -83,7 +83,7 @@ class Vigil:
             try:
                 await _until_answers(node, self._timeout / 4)
             finally:
-                await asyncio.gather(*map(cancel, checks))
+                await cancel(*checks)
             self._hear()
         self.needs_more_time = self._is_capped
 

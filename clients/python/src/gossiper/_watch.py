@@ -107,7 +107,7 @@ class Watch:
 
     async def close(self) -> None:
         tasks, self._reading, self._searching = [self._reading, self._searching], None, None
-        await asyncio.gather(*(cancel(task) for task in tasks if task))
+        await cancel(*(task for task in tasks if task))
         await self._disconnect()
 
     async def _disconnect(self) -> None:
@@ -296,4 +296,4 @@ class Watch:
                 end = min(end, clock() + SURVEY) if answers else end
             return {url: answers[url] for url in urls if url in answers}
         finally:
-            await asyncio.gather(*map(cancel, tasks))
+            await cancel(*tasks)
