@@ -15,7 +15,7 @@ class Others:
 
     def __init__(self, monkeypatch, delays):
         self.urls, self.delays, self.now = ["present", *delays], delays, 0
-        monkeypatch.setattr(_expiries, "time", SimpleNamespace(monotonic=lambda: self.now))
+        monkeypatch.setattr(_expiries, "_clock", SimpleNamespace(now=lambda: self.now))
         self.check = _expiries.ExpiryCheck(self)
 
     async def send(self, url, request):

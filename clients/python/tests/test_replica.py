@@ -10,7 +10,7 @@ import time
 import pytest
 from cluster import CLIENTS
 
-from gossiper import _watch
+from gossiper import _clock, _watch
 from gossiper._cache import Cache
 from gossiper._cursors import Event
 from gossiper._records import digest_of, record_of
@@ -36,7 +36,7 @@ def data_of(key, version=None, *rest, is_old=False):
 
 def play(steps, folder):
     """Returns the replica, and the values that it has delivered."""
-    replica, now, is_old, values = Replica(["t"], ""), time.monotonic(), False, {}
+    replica, now, is_old, values = Replica(["t"], ""), _clock.now(), False, {}
     for step in steps:
         kind, *words = step.removesuffix(" +").split()
         data = None

@@ -4,13 +4,12 @@ import asyncio
 import os
 import queue
 import signal
-import time
 from types import SimpleNamespace
 
 import pytest
 from cluster import NEWEST, http, wait_until
 
-from gossiper import Change, Gossiper, GossiperError, RefusedError, UnavailableError
+from gossiper import Change, Gossiper, GossiperError, RefusedError, UnavailableError, _clock
 from gossiper._cache import Cache
 
 
@@ -156,14 +155,14 @@ def test_a_view_starts_from_its_cache_without_a_node(cluster):
 
 
 def test_a_wait_for_the_disk_does_not_postpone_the_next_write_of_the_cache(cluster, monkeypatch):
-    clock, save = SimpleNamespace(**vars(time)), Cache.save
+    clock, save = SimpleNamespace(now=_clock.now), Cache.save
 
     def save_slowly(self, memory):
         # By the clock, the first write takes an hour.
-        clock.monotonic = lambda: time.monotonic() + 3600
+        clock.now = lambda: _clock.now() + 3600
         return save(self, memory)
 
-    monkeypatch.setattr("gossiper._follower.time", clock)
+    monkeypatch.setattr("gossiper._follower._clock", clock)
     monkeypatch.setattr(Cache, "save", save_slowly)
     node, cache = cluster.node(), cluster.folder / "flags.json"
     topic = cluster.client(node).topic("t")

@@ -22,6 +22,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from . import _clock
 from ._errors import log
 from ._models import change_of, payload_fields
 from ._records import Record, compare, id_parts, is_renewal
@@ -115,7 +116,7 @@ class Cache:
 
     def _record_of(self, data: dict[str, Any]) -> Record:
         id_parts(data["id"])
-        ends = data.get("ends_ms", math.inf) / 1000 - time.time() + time.monotonic()
+        ends = data.get("ends_ms", math.inf) / 1000 - time.time() + _clock.now()
         change = replace(change_of(self._topic, data), expired=data.get("reason") == "expired")
         return Record(change, ends, data.get("inferred", False))
 
@@ -204,6 +205,6 @@ def _json_of(record: Record) -> dict[str, Any]:
         "inferred": record.is_inferred or None,
     }
     if record.ends < math.inf:
-        data["ends_ms"] = round((record.ends - time.monotonic() + time.time()) * 1000)
+        data["ends_ms"] = round((record.ends - _clock.now() + time.time()) * 1000)
     data |= {"removed": True} if change.payload is None else payload_fields(change.payload)
     return {name: value for name, value in data.items() if value is not None}

@@ -1,9 +1,9 @@
 """Asks a second node about keys that have expired, without letting that node delay the view."""
 
 import math
-import time
 from contextlib import suppress
 
+from . import _clock
 from ._arguments import segment
 from ._cursors import Event
 from ._errors import GossiperError, RefusedError
@@ -36,7 +36,7 @@ class ExpiryCheck:
             return None
         ended = [it.data for it in events if it.kind == "removed"]
         for data in [it for it in ended if it.get("reason") == "expired"][:QUESTIONS_MAX]:
-            began = time.monotonic()
+            began = _clock.now()
             if (self._repaid_at - began) * SHARE > BURST:
                 break
             try:
@@ -47,7 +47,7 @@ class ExpiryCheck:
             except GossiperError:
                 break
             finally:
-                self._repaid_at = max(self._repaid_at, began) + (time.monotonic() - began) / SHARE
+                self._repaid_at = max(self._repaid_at, began) + (_clock.now() - began) / SHARE
         return None
 
     async def _id_at(self, url: str, topic: str, key: str) -> str | None:

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
+from . import _clock
 from ._cache import Cache
 from ._cursors import Event
 from ._errors import GossiperError, UnavailableError, log
@@ -47,7 +48,7 @@ class Follower:
     @property
     def is_current(self) -> bool:
         """It ends by itself, so it is also right if the event loop is blocked or gone."""
-        return self._is_current and time.monotonic() < self._fresh_until
+        return self._is_current and _clock.now() < self._fresh_until
 
     @property
     def _fresh_until(self) -> float:
@@ -79,7 +80,7 @@ class Follower:
 
     async def start(self) -> None:
         """Returns when the entries are complete, from a node or else from the cache file."""
-        nodes, began = self._nodes, time.monotonic()
+        nodes, began = self._nodes, _clock.now()
         memory = await in_thread(self._cache.load) if self._cache else None
         if memory:
             self._adopt(memory)
@@ -87,8 +88,8 @@ class Follower:
         progress_at = began
         while not self._replica.is_complete:
             if any(event.kind == "message" for event in await self._step()):
-                progress_at = time.monotonic()
-            now, outage = time.monotonic(), self._watch.outage
+                progress_at = _clock.now()
+            now, outage = _clock.now(), self._watch.outage
             if self._replica.is_complete:
                 break
             if memory and (outage.is_total or now >= progress_at + SILENCE):
@@ -121,12 +122,12 @@ class Follower:
                     self._nodes.pools.check_open()
                     log.exception("a view has failed; reconnecting")
                     await self._watch.close()
-                    self._replica.handle(Event("", "lost", None), time.monotonic())
+                    self._replica.handle(Event("", "lost", None), _clock.now())
                     await asyncio.sleep(1)
                     continue
                 return
             is_idle = self._saving is None or self._saving.done()
-            if self._must_save and is_idle and time.monotonic() >= self._next_save:
+            if self._must_save and is_idle and _clock.now() >= self._next_save:
                 self._saving = asyncio.create_task(self._save())
 
     async def close(self) -> None:
@@ -142,11 +143,11 @@ class Follower:
         self._pending = {key: record.change for (_, key), record in replica.records.items()}
 
     def _fall_back(self) -> None:
-        self._pending.update((it.key, it) for it in self._replica.expire(time.monotonic()))
+        self._pending.update((it.key, it) for it in self._replica.expire(_clock.now()))
         self._publish(list(self._pending.values()))
 
     async def _step(self) -> list[Event]:
-        events, now, replica = await self._watch.read(), time.monotonic(), self._replica
+        events, now, replica = await self._watch.read(), _clock.now(), self._replica
         cluster, was_live = replica.cluster, replica.is_live
         for event in events:
             updates = replica.handle(event, now)
@@ -204,7 +205,7 @@ class Follower:
 
     async def _save(self) -> None:
         assert self._cache is not None
-        cache, memory, began = self._cache, self._replica.memory, time.monotonic()
+        cache, memory, began = self._cache, self._replica.memory, _clock.now()
         self._is_saved = True
         if not self._replica.renewals:
             ttls = (it.change.ttl or math.inf for it in memory.records.values())
@@ -221,4 +222,4 @@ class Follower:
             self._is_saved &= is_saved
         # A large view spends at most a tenth of a core on the file. Waiting for the disk doesn't
         # count, or a stall of one second would delay the next write by nine more.
-        self._next_save = time.monotonic() + max(SAVE_PAUSE if is_saved else SILENCE, 9 * cost)
+        self._next_save = _clock.now() + max(SAVE_PAUSE if is_saved else SILENCE, 9 * cost)

@@ -8,11 +8,12 @@ it changes the ids of threads, so that a lock's owner can no longer release it.
 import encodings.idna  # noqa: F401  A name lookup, which a fork doesn't wait for, would import it.
 import os
 import selectors
-import time
 from _queue import Empty, SimpleQueue  # gevent replaces the one in `queue`.
 from collections.abc import Callable
 from contextlib import suppress
 from importlib import import_module
+
+from . import _clock
 
 # A fork waits at most this many seconds for the threads, and they wait twice as long for the fork.
 WAIT_MAX = 2.0
@@ -34,13 +35,13 @@ def sleep(seconds: float) -> None:
 
 
 def _wait_while(condition: Callable[[], object]) -> None:
-    end = time.monotonic() + WAIT_MAX
-    while condition() and time.monotonic() < end:
+    end = _clock.now() + WAIT_MAX
+    while condition() and _clock.now() < end:
         sleep(POLL_PAUSE)
 
 
 def _is_paused() -> bool:
-    return any(time.monotonic() < deadline for deadline in _pauses)
+    return any(_clock.now() < deadline for deadline in _pauses)
 
 
 class Step:
@@ -83,7 +84,7 @@ class StepSelector(selectors.BaseSelector):
 
 
 def _pause_steps() -> None:
-    _pauses.append(time.monotonic() + 2 * WAIT_MAX)
+    _pauses.append(_clock.now() + 2 * WAIT_MAX)
     # Servers that fork in C, such as uWSGI, may not run the hooks, and then inherit steps.
     _wait_while(lambda: any(step.pid == os.getpid() for step in _steps.copy()))
 

@@ -1,7 +1,6 @@
 """`latest()`: the values of a replica, as a series of changes."""
 
-import time
-
+from . import _clock
 from ._cursors import Event
 from ._errors import GossiperError
 from ._models import Change
@@ -22,7 +21,7 @@ class LatestCursor:
         self._values: dict[Name, bytes] = {}
 
     def handle(self, event: Event) -> list[Change]:
-        return [it for it in self._replica.handle(event, time.monotonic()) if self._apply(it)]
+        return [it for it in self._replica.handle(event, _clock.now()) if self._apply(it)]
 
     def _apply(self, change: Change) -> bool:
         before = self._values.pop((change.topic, change.key), None)
@@ -44,7 +43,7 @@ class Latest(Subscription[Change]):
         """Whether the changes so far were all that a caught-up node had sent."""
         # The blocking client asks from another thread, so this takes a copy.
         has_news = any(it.kind not in NO_NEWS for it in list(self._events))
-        is_fresh = time.monotonic() < self._watch.fresh_until and not self._closing
+        is_fresh = _clock.now() < self._watch.fresh_until and not self._closing
         return self._replica.is_current and is_fresh and not (self._items or has_news)
 
     async def initial(self) -> list[Change]:

@@ -1,7 +1,6 @@
 """Reads the keys of a topic, page by page."""
 
 import itertools
-import time
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from functools import partial
@@ -9,6 +8,7 @@ from typing import NamedTuple
 
 import httpx
 
+from . import _clock
 from ._errors import UnavailableError
 from ._models import Change, change_of, json_of
 from ._nodes import Nodes, Request, pause
@@ -45,13 +45,13 @@ class Listing:
 
         Another node may have missed the topic, and its empty export could replace a good backup.
         """
-        end = time.monotonic() + self._nodes.retry_for
+        end = _clock.now() + self._nodes.retry_for
         for failures in itertools.count(1):
             pages = [page async for page in self._pages(prefix, PAGE_MAX)]
             entries, state = [it for page in pages for it in page.entries], pages[-1].status.state
             if entries or state in (CAUGHT_UP, UNKNOWN):
                 return entries
-            if time.monotonic() >= end:
+            if _clock.now() >= end:
                 break
             await pause(failures)
         raise UnavailableError(

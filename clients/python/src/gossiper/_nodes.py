@@ -3,7 +3,6 @@
 import asyncio
 import math
 import random
-import time
 from collections.abc import Callable, Coroutine
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
@@ -13,6 +12,7 @@ from urllib.parse import urlencode
 
 import httpx
 
+from . import _clock
 from ._choice import KNOWN_FOR, REFUSED, choose
 from ._errors import GossiperError, RefusedError, UnavailableError, log
 from ._failures import (
@@ -181,7 +181,7 @@ class Nodes:
         A single URL may be a load balancer, so there it returns whether to connect again.
         """
         search = self._search(await self.pools.current(), url)
-        if time.monotonic() >= self._stranded.get(url, -math.inf):
+        if _clock.now() >= self._stranded.get(url, -math.inf):
             await search.wait()
         return search.has_found and (self.current != url or self.count == 1)
 
@@ -196,7 +196,7 @@ class Nodes:
         url, never = self.current, -math.inf
         known_until = self._known_until.get(url, never)
         # After a vain search, writes don't wait for the silent nodes again.
-        return time.monotonic() >= max(known_until, self._stranded.get(url, never))
+        return _clock.now() >= max(known_until, self._stranded.get(url, never))
 
     async def _ask_first(self, request: Request, tried: set[str]) -> None:
         """Moves to the best node that answers. Raises `UnavailableError` if none does.
@@ -239,7 +239,7 @@ class Nodes:
         return search
 
     def _strand(self, url: str) -> None:
-        self._stranded[url] = time.monotonic() + STRANDED_FOR
+        self._stranded[url] = _clock.now() + STRANDED_FOR
 
     def _move(self, url: str, better: str) -> None:
         self._stranded.pop(url, None)
@@ -249,7 +249,7 @@ class Nodes:
 
     def _observe(self, url: str, response: httpx.Response) -> None:
         self.features[url] = features_of(response)
-        self._known_until[url] = time.monotonic() + KNOWN_FOR
+        self._known_until[url] = _clock.now() + KNOWN_FOR
         if self.count > 1 and Status.of(response).state == ISOLATED:
             self._isolated.add(url)
         else:
@@ -443,7 +443,7 @@ class Nodes:
         self, request: Request, policy: Policy, seconds: float, misses: list[Miss]
     ) -> httpx.Response:
         """Carries out the steps that `next_step` chooses, and adds each miss to `misses`."""
-        start = time.monotonic()
+        start = _clock.now()
         pool = await self.pools.current()
         turns = pool.slow_turns if request.wait or request.work_max else pool.turns
         tried: set[str] = set()
@@ -453,7 +453,7 @@ class Nodes:
             request = replace(request, parts_max=parts_max(policy, misses))
             must_wait = turns.locked()
             async with turns:
-                if must_wait and time.monotonic() >= start + max(seconds, self.timeout):
+                if must_wait and _clock.now() >= start + max(seconds, self.timeout):
                     self.check_outage()
                 url, outcome = await self._choose_and_send(request, tried)
                 if may_ask_again and await self._leave_after(request, url, outcome):
@@ -462,7 +462,7 @@ class Nodes:
             if not isinstance(outcome, Miss):
                 return outcome
             misses.append(outcome)
-            step = next_step(policy, misses, is_late=time.monotonic() >= start + seconds)
+            step = next_step(policy, misses, is_late=_clock.now() >= start + seconds)
             if isinstance(step, Fail):
                 raise step.error
             if isinstance(step, Pause):

@@ -1,13 +1,13 @@
 """All views of a client look for a node at the same time, so they share their requests."""
 
 import asyncio
-import time
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any
 
 import httpx
 
+from . import _clock
 from ._pools import Home
 from ._tasks import cancel
 
@@ -34,7 +34,7 @@ class Probes:
 
     async def ask(self, url: str) -> httpx.Response:
         """The request ends when its last caller is cancelled."""
-        key, now = (Home.current(), url), time.monotonic()
+        key, now = (Home.current(), url), _clock.now()
         probe = self._open.get(key)
         if not probe or now >= probe.until:
             probe = self._open[key] = Probe(asyncio.create_task(self._send(url)), now + SHARED_FOR)

@@ -3,11 +3,11 @@
 import asyncio
 import json
 import math
-import time
 from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Any
 
+from . import _clock
 from ._arguments import segment
 from ._cursors import MessageCursor, Progress
 from ._errors import GossiperError, RefusedError, keeping_doubt, log
@@ -45,7 +45,7 @@ class Reader:
         """The progress before each message, by id, in the order of delivery."""
         self._before_event = cursor.progress
         self._confirmed = 0
-        self._last_attempt = time.monotonic()
+        self._last_attempt = _clock.now()
         self._round_trip = 0.0
         """How long the last automatic acknowledgement has held up delivery."""
         self._sending = asyncio.Lock()
@@ -53,7 +53,7 @@ class Reader:
 
     @property
     def is_due(self) -> bool:
-        return time.monotonic() - self._last_attempt >= INTERVAL
+        return _clock.now() - self._last_attempt >= INTERVAL
 
     @property
     def unhandled(self) -> set[str]:
@@ -110,21 +110,21 @@ class Reader:
         stream is idle. The wait lasts as long as an acknowledgement, so it also suits a busy event
         loop, and a distant node whose data arrives in bursts.
         """
-        until_due = self._last_attempt + INTERVAL - time.monotonic()
+        until_due = self._last_attempt + INTERVAL - _clock.now()
         await asyncio.wait([reading], timeout=min(max(self._round_trip, IDLE_MIN), until_due))
         if not reading.done():
             await self.try_confirm()
 
     async def try_confirm(self) -> None:
         """After a failure that may pass, the acknowledgement stays pending."""
-        began, was_pending = time.monotonic(), self.is_pending
+        began, was_pending = _clock.now(), self.is_pending
         try:
             await self._send(RETRY_FOR)
         except GossiperError as error:
             if not self._nodes.may_pass(error):
                 raise
             log.warning("can't confirm for the reader %s: %s", self._name, error)
-        self._last_attempt = time.monotonic()
+        self._last_attempt = _clock.now()
         if was_pending:
             self._round_trip = self._last_attempt - began
 

@@ -15,7 +15,7 @@ class Record(NamedTuple):
     change: Change
     """Without a payload, it is a tombstone."""
     ends: float = math.inf
-    """When the TTL ends, by `time.monotonic`."""
+    """When the TTL ends, by `_clock.now`."""
     is_inferred: bool = False
     """No change has ended the value: a node lacked it, or its TTL ended by the client's clock.
 

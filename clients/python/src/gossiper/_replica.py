@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from . import _clock
 from ._cursors import Event
 from ._errors import log
 from ._grace import Grace
@@ -92,7 +93,7 @@ class Replica:
         """The headers of a stream don't say, so this is `None` until its first event."""
         self._has_all = False
         """Whether the present node has sent `live`."""
-        self._live_until = time.monotonic()
+        self._live_until = _clock.now()
         self._lose(self._live_until)
 
     @property
@@ -353,7 +354,7 @@ class Replica:
                 present.add(name)
                 self._witnesses.add(oldest[name[0]][1])
             else:
-                self._infer_end(held, expired=held.ends <= time.monotonic())
+                self._infer_end(held, expired=held.ends <= _clock.now())
                 dropped += [name] if held.ends == math.inf else []
         self.lost.retain(present)
         self.has_doubt, self._recheck_at = bool(self._witnesses), math.inf

@@ -1,13 +1,13 @@
 """Looks for a node that has caught up, while the client's own node says that it is isolated."""
 
 import asyncio
-import time
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any
 
 import httpx
 
+from . import _clock
 from ._errors import GossiperError
 from ._status import Status
 from ._tasks import cancel
@@ -36,17 +36,17 @@ class Search:
         on_slow: Callable[[], None],
     ) -> None:
         self.has_found = False
-        self._began = time.monotonic()
+        self._began = _clock.now()
         self._ask, self._on_found, self._on_slow = ask, on_found, on_slow
         self._task = asyncio.create_task(self._run(urls))
 
     @property
     def is_outdated(self) -> bool:
-        return self._task.done() and time.monotonic() >= self._began + PERIOD
+        return self._task.done() and _clock.now() >= self._began + PERIOD
 
     async def wait(self) -> None:
         """Returns when the search has ended, or has run for `PATIENCE`."""
-        await asyncio.wait([self._task], timeout=self._began + PATIENCE - time.monotonic())
+        await asyncio.wait([self._task], timeout=self._began + PATIENCE - _clock.now())
         if not (self._task.done() or self.has_found):
             self._on_slow()
 
@@ -57,7 +57,7 @@ class Search:
         waiting = {asyncio.create_task(self._check(url)) for url in urls}
         try:
             while waiting and not self.has_found:
-                if (left := self._began + PERIOD - time.monotonic()) <= 0:
+                if (left := self._began + PERIOD - _clock.now()) <= 0:
                     self._on_slow()
                     return
                 _, waiting = await asyncio.wait(

@@ -2,11 +2,11 @@
 
 import asyncio
 import json
-import time
 from collections.abc import AsyncIterator, Callable
 
 import httpx
 
+from . import _clock
 from ._cursors import Event, MessageCursor
 from ._errors import GossiperError, UnavailableError, log
 from ._failures import is_untrusted
@@ -52,18 +52,18 @@ class Connection:
         self.url, self.response = url, response
         self._chunks: AsyncIterator[bytes] = response.aiter_bytes()
         self._parser = Parser()
-        self.opened_at = self._heard_at = time.monotonic()
+        self.opened_at = self._heard_at = _clock.now()
 
     @property
     def silence(self) -> float:
         """The seconds since the last data."""
-        return time.monotonic() - self._heard_at
+        return _clock.now() - self._heard_at
 
     def absorb_heartbeats(self, take: Callable[[float], bool]) -> None:
         """Offers the time of each heartbeat to `take`. If that accepts, `read` goes on waiting."""
 
         def absorb() -> bool:
-            self._heard_at = time.monotonic()
+            self._heard_at = _clock.now()
             return take(self._heard_at)
 
         if body := self.response.extensions.get(LIGHT):
@@ -71,7 +71,7 @@ class Connection:
 
     async def read(self) -> list[Event]:
         chunk = await anext(self._chunks, None)
-        self._heard_at = time.monotonic()
+        self._heard_at = _clock.now()
         if chunk is None:
             raise UnavailableError(self._parser.comment or "the stream has ended")
         return self._parser.feed(chunk)
@@ -129,7 +129,7 @@ class Outage:
             if len(self._untrusted) == self._nodes.count:
                 raise error
         if self.failures == 0:
-            self._since = time.monotonic()
+            self._since = _clock.now()
         if self._nodes.awaits_token(error) and not self._awaits_token:
             self._awaits_token = True
             log.warning("%s: %s; waiting for a new token in token_file", url, error)
@@ -137,7 +137,7 @@ class Outage:
             log.warning("%s; reconnecting", error)
         self.failures, self.error = self.failures + 1, error
         self._failed.add(url)
-        is_late = time.monotonic() - self._since >= self._retry_for
+        is_late = _clock.now() - self._since >= self._retry_for
         if is_late and self.failures >= self._nodes.count:
             raise error
 
@@ -217,7 +217,7 @@ class Stream:
             self._warn_once(f"{url} is isolated, so messages may be late")
             return False
         if self._nodes.count == 1:
-            if time.monotonic() < connection.opened_at + SHORTEST_STAY:
+            if _clock.now() < connection.opened_at + SHORTEST_STAY:
                 return False
             self._warn_once(f"{url} has led to an isolated node; reconnecting")
         return True

@@ -1,12 +1,12 @@
 """Tells a slow link or a busy node from a frozen node, during one attempt."""
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import Any
 
 import httpx
 
+from . import _clock
 from ._tasks import cancel
 
 # The limits are those of the command.
@@ -41,7 +41,7 @@ class Vigil:
         return self._extension > 0
 
     def silence(self) -> float:
-        return max(time.monotonic() - self._heard_at - self._grace, 0)
+        return max(_clock.now() - self._heard_at - self._grace, 0)
 
     async def wait(
         self, answer: Coroutine[Any, Any, httpx.Response], node: Probe, others: list[Probe]
@@ -67,15 +67,15 @@ class Vigil:
             await response.aclose()
 
     def _hear(self) -> None:
-        self._heard_at, self._grace = time.monotonic(), 0.0
+        self._heard_at, self._grace = _clock.now(), 0.0
 
     async def _keep_probing(self, node: Probe, others: list[Probe]) -> None:
         async def end_grace(other: Probe) -> None:
             await _until_answers(other, self._timeout / 2)
             self._grace = 0
 
-        end = time.monotonic() + self._extension
-        while time.monotonic() < end:
+        end = _clock.now() + self._extension
+        while _clock.now() < end:
             checks = []
             if self._parts:
                 self._grace = min(self._parts, PROBE_TIMEOUTS_MAX - 1) * self._timeout

@@ -2,13 +2,13 @@
 
 import asyncio
 import math
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 
 import httpx
 
+from . import _clock
 from ._cursors import Event
 from ._errors import GossiperError, RefusedError, UnavailableError, log
 from ._expiries import ExpiryCheck
@@ -48,7 +48,7 @@ class Watch:
         self.silence = SILENCE
         """After this time without data, the present node counts as failed."""
         self.fresh_until = -math.inf
-        """When that time is over, by `time.monotonic`, even if the caller stops reading."""
+        """When that time is over, by `_clock.now`, even if the caller stops reading."""
         self.rests_until = -math.inf
         """Until then, the caller needs neither ticks nor heartbeats while the replica is idle."""
         self._is_resting = False
@@ -85,7 +85,7 @@ class Watch:
         if self._connection and not self._is_settled and not self._searching:
             self._searching = asyncio.create_task(self._search(self._connection.url))
         tasks = [it for it in [self._reading, self._searching] if it]
-        self._is_resting = self._replica.is_idle and time.monotonic() < self.rests_until
+        self._is_resting = self._replica.is_idle and _clock.now() < self.rests_until
         timeout = None if self._is_resting else TICK
         await asyncio.wait(tasks, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
         if self._searching and self._searching.done():
@@ -161,7 +161,7 @@ class Watch:
         return True
 
     def _observe(self, url: str, events: list[Event]) -> None:
-        self.fresh_until = time.monotonic() + self.silence
+        self.fresh_until = _clock.now() + self.silence
         for event in events:
             if event.kind == "status":
                 self._reported = Status.of_event(event.data)
