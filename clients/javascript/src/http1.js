@@ -14,7 +14,9 @@ const dispatcher = {
   },
   /** @param {object} options @param {unknown} handler */
   dispatch(options, handler) {
-    return globals[DISPATCHER].dispatch({ ...options, allowH2: false }, handler);
+    const target = globals[DISPATCHER];
+    // Some versions of undici's MockAgent miss a request with `allowH2: false`, and really send it.
+    return target.dispatch(target.isMockActive ? options : { ...options, allowH2: false }, handler);
   },
 };
 

@@ -63,3 +63,18 @@ test("Next.js gets its own signal for a dynamic page back", async (cluster) => {
   globalThis.fetch = () => Promise.reject(signal);
   await assert.rejects(topic.get("k"), (error) => error === signal);
 });
+
+// Some versions of undici's MockAgent miss a request with `allowH2: false`, and really send it.
+test("only a mock gets a request's options unchanged", async () => {
+  const program = `
+    const { fetchWithHttp1 } = await import("./src/http1.js");
+    Object.defineProperty(process.versions, "undici", { value: "8.0.3" });
+    new Response();
+    globalThis.fetch = (url, { dispatcher }) => dispatcher.dispatch({});
+    for (const isMockActive of [true, false, undefined]) {
+      const dispatch = (options) => console.log(options.allowH2);
+      globalThis[Symbol.for("undici.globalDispatcher.2")] = { isMockActive, dispatch };
+      fetchWithHttp1("https://127.0.0.1", {});
+    }`;
+  assert.equal(await run(program, { NO_COLOR: "1" }), "undefined\nfalse\nfalse");
+});
