@@ -231,6 +231,18 @@ fn the_newest_value_wins_whatever_the_order_and_outlasts_restarts_and_years() {
 }
 
 #[test]
+fn a_removal_that_other_nodes_may_forget_has_no_rank_although_this_node_keeps_it() {
+    let (mut writer, version) = (open(&disk(), 3, 1, now()), now().wall().0 as u64);
+    change(&mut writer, id(1, 1), &value(0, version - 1, None));
+    change(&mut writer, id(1, 2), &value(0, version, Some(0)));
+    for (ms, has_rank) in [(YEAR_MS - HOUR_MS, true), (YEAR_MS - 1, false), (2 * YEAR_MS, false)] {
+        writer.tick(after(ms));
+        let rank = has_rank.then_some((Version(version), id(1, 2)));
+        assert_eq!(writer.log().tombstones("t", "", "", 9), [("0".into(), rank)], "{ms}");
+    }
+}
+
+#[test]
 fn idempotency_keys_and_ended_values_stay_for_an_hour_beyond_the_retention() {
     let disk = disk();
     let mut writer = open(&disk, 0, 1, now());

@@ -121,13 +121,14 @@ impl Log {
         limit: usize,
     ) -> Vec<(Arc<str>, Option<Rank>)> {
         let now = self.sources().log_time();
+        let time_of_day = self.sources().now.wall();
+        let oldest = Version((time_of_day.0 - YEAR_MS + FORGOTTEN_SOON_MS).max(0) as u64);
         let index = self.lock();
         let Some(keys) = index.keys(topic) else { return Vec::new() };
         let rank = |Tombstone { change, reason, .. }: &Tombstone| {
-            let is_kept = match change.needed {
-                Needed::Through(second) => second.start() - now > FORGOTTEN_SOON_MS,
-                Needed::Indefinitely => true,
-            };
+            // This node keeps a tombstone for as long as its own disk has an older value. Other nodes may forget it after a year.
+            let is_kept = change.version > oldest
+                && change.needed.end().is_none_or(|end| end - now > FORGOTTEN_SOON_MS);
             let (version, id) = change.rank(&index.messages);
             (is_kept && *reason == EndReason::Removed).then_some((version, id?))
         };
