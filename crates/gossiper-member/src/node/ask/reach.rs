@@ -82,7 +82,8 @@ impl Reach {
         if from != cx.me && cx.departures.refuses_writes() {
             return;
         }
-        if cx.core.holds(id) {
+        // A damaged copy counts once it is repaired and the question comes again.
+        if cx.core.holds(id) && !cx.log.damaged_ids().contains(&id) {
             cx.batch.tasks.push(Task::StoreHidden);
             cx.batch.packets.push(relay.address(cx, from, Packet::Has { query }));
             return;
