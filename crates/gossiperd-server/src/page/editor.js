@@ -7,8 +7,14 @@ let edited = {};
 /** A change of the form's key that the user hasn't accepted yet, as `readKey` returns it. */
 let rival = null;
 
-/** Headers that make a write fail unless the key still has this value, or still has none. */
-export const conditionOn = (value) => (value ? { "If-Match": `"${value.id}"` } : { "If-None-Match": "*" });
+/**
+ * Headers that make one write fail unless the key still has this value, or still has none.
+ * With the idempotency key, a write that a proxy or the browser repeats doesn't conflict with itself.
+ */
+export const conditionOn = (value) => ({
+  ...(value ? { "If-Match": `"${value.id}"` } : { "If-None-Match": "*" }),
+  "Idempotency-Key": crypto.getRandomValues(new Uint32Array(4)).join("-"),
+});
 
 /** An edited or restored value keeps its TTL. */
 export const lifetimeOf = (value) => (value?.lifetime_ms ? { lifetime: `${value.lifetime_ms}ms` } : {});
