@@ -30,6 +30,7 @@ use self::exchange::Connection;
 pub(crate) use self::exchange::{Exchange, Leased, SMALL, WAIT_MAX};
 pub(crate) use self::shortcut::{Shortcut, Written};
 pub(crate) use self::transport::{HANDSHAKE, TLS_BYTES, TLS_UNSENT};
+use crate::essential::essential;
 use crate::memory::{self, Account, Lease, Memory, Pool, lock};
 use crate::starting::{HOLD, Starting};
 use crate::tls::Tls;
@@ -171,7 +172,8 @@ impl Server {
             memory_warning: Warning::default(),
         });
         let (address, stopping) = (listener.local_addr()?, watch::Sender::new(()));
-        let accepting = tokio::spawn(accept(listener, shared.clone(), stopping.clone()));
+        let accepting = accept(listener, shared.clone(), stopping.clone());
+        let accepting = tokio::spawn(essential("the HTTP listener", accepting));
         Ok(Self { address, shared, accepting, stopping })
     }
 

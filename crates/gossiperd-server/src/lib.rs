@@ -26,6 +26,7 @@ mod api;
 pub mod cli;
 mod connections;
 mod currency;
+mod essential;
 mod guard;
 mod headers;
 #[cfg(test)]

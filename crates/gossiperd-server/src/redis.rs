@@ -44,6 +44,7 @@ use self::refusals::Refusals;
 use self::subscriptions::Subscriptions;
 use crate::cli::RedisArgs;
 use crate::connections::{self, CROWDED, GRACE, Warning};
+use crate::essential::essential;
 use crate::guard::Guard;
 use crate::outage::Outage;
 use crate::redis_counters::{Counters, Cut};
@@ -126,7 +127,10 @@ impl Server {
             refusals: Refusals::default(),
         });
         let (mut tasks, stopping) = (JoinSet::new(), watch::Sender::new(()));
-        tasks.spawn(accept(listener, shared.clone(), stopping.clone()));
+        tasks.spawn(essential(
+            "the Redis listener",
+            accept(listener, shared.clone(), stopping.clone()),
+        ));
         Ok(Self { shared, tasks, stopping })
     }
 

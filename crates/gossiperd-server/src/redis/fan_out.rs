@@ -18,6 +18,7 @@ use super::outlet::{FRAME_BYTES, Frame, Outlet, WRITE_FRAMES};
 use super::reply::{Protocol, Reply};
 use super::subscriptions::{Audience, Progress, Subscriptions};
 use super::{Cut, Shared};
+use crate::essential::essential;
 use crate::memory::{Account, Lease};
 
 /// A frame ends, and the outlets are flushed, after about this many bytes.
@@ -40,7 +41,7 @@ pub(super) fn start(
     let (queued_in, queued) = watch::channel(tail.position());
     let progress = Progress { tail: tail.handle(), queued };
     let fan_out = FanOut { shared, subscriptions, unwritten: Unwritten::default() };
-    tokio::spawn(fan_out.run(tail, queued_in));
+    tokio::spawn(essential("the Redis fan-out", fan_out.run(tail, queued_in)));
     progress
 }
 
