@@ -26,6 +26,9 @@ pub struct Batch {
     pub ids: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lacking: Option<Vec<String>>,
+    /// With `verify=true`: the first key whose change too few members have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missed_key: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub zones: Vec<String>,
 }
@@ -33,7 +36,7 @@ pub struct Batch {
 impl From<&Sent> for Batch {
     fn from(sent: &Sent) -> Self {
         let Sent { at, id, lacking, zones } = sent.clone();
-        Self { at, ids: vec![id], lacking, zones }
+        Self { at, ids: vec![id], lacking, missed_key: None, zones }
     }
 }
 

@@ -89,9 +89,10 @@ pub(super) async fn answer(
     };
     let mut answer =
         Batch { ids: awaited.ids.iter().map(ToString::to_string).collect(), ..Batch::default() };
-    if let Some((wait, reach)) = wait.zip(reached) {
+    if let Some((wait, (index, reach))) = wait.zip(reached) {
         if !wait.is_met_by(&reach) {
             status = StatusCode::ACCEPTED;
+            answer.missed_key = awaited.named_key(index).map(Into::into);
         }
         (answer.at, answer.lacking, answer.zones) =
             (Some(reach.at), Some(reach.lacking), reach.zones);

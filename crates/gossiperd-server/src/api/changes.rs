@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 use super::batch::{Answer, answer, reserve};
 use super::blocking;
-use super::extract::{IdempotencyKey, Metered, One, Params, Topics};
+use super::extract::{Changed, IdempotencyKey, Metered, Params, Topics};
 use super::reach::{Awaited, ChangedKey, Wait};
 use crate::refusal::{Refusal, bad, too_large, unavailable};
 use crate::upload::{BODY_MAX, Payload};
@@ -53,7 +53,7 @@ impl InFlight {
 #[expect(clippy::too_many_arguments, reason = "they are axum's extractors")]
 pub(super) async fn write(
     State(gossiper): State<Gossiper>,
-    Topics(One { topic, .. }): Topics<One>,
+    Topics(Changed(topic)): Topics<Changed>,
     Params(Changing { reach, zones, timeout, verify }): Params<Changing>,
     IdempotencyKey(request): IdempotencyKey,
     Extension(in_flight): Extension<InFlight>,

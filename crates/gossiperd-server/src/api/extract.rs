@@ -9,6 +9,7 @@ use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use gossiper_net::{Author, Bookmark, Gossiper, Topic, literal};
+use gossiperd_api::request::Changing;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -31,7 +32,7 @@ fn rights(parts: &Parts) -> &Rights {
     parts.extensions.get::<Arc<Rights>>().expect("the guard has admitted the request")
 }
 
-/// The topics that a request names: [`One`] or [`Patterns`]. Handlers get them in no other way, so
+/// The topics that a request names: [`One`], [`Changed`], or [`Patterns`]. Handlers get them in no other way, so
 /// this is the place to decide who may use a topic.
 pub(super) struct Topics<T>(pub(super) T);
 
@@ -41,6 +42,9 @@ pub(super) struct One {
     pub(super) topic: Topic,
 }
 
+/// Like [`One`], for a batch of changes. With `verify=true`, the request writes nothing, so the right to read is enough, too.
+pub(super) struct Changed(pub(super) Topic);
+
 /// The `topic` parameters.
 pub(super) type Patterns = Vec<String>;
 
@@ -48,19 +52,38 @@ impl FromRequestParts<Gossiper> for Topics<One> {
     type Rejection = Refusal;
 
     async fn from_request_parts(parts: &mut Parts, node: &Gossiper) -> Result<Self, Refusal> {
+        let right = if parts.method.is_safe() { Right::Read } else { Right::Write };
+        One::requiring(right, parts, node).await.map(Self)
+    }
+}
+
+impl FromRequestParts<Gossiper> for Topics<Changed> {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, node: &Gossiper) -> Result<Self, Refusal> {
+        let only_verifies = Query::<Changing>::try_from_uri(&parts.uri).is_ok_and(|it| it.verify);
+        let one = match One::requiring(Right::Write, parts, node).await {
+            Err(_) if only_verifies => One::requiring(Right::Read, parts, node).await,
+            outcome => outcome,
+        };
+        Ok(Self(Changed(one?.topic)))
+    }
+}
+
+impl One {
+    async fn requiring(right: Right, parts: &mut Parts, node: &Gossiper) -> Result<Self, Refusal> {
         #[derive(Deserialize)]
         struct Named {
             topic: String,
         }
         let Segments(Named { topic }) = Segments::from_request_parts(parts, node).await?;
         let name = admit(topic)?;
-        let right = if parts.method.is_safe() { Right::Read } else { Right::Write };
         rights(parts).require(right, &literal(&name))?;
         let mut topic = node.topic(name.as_str());
         if let Some(author) = parts.extensions.get::<Author>() {
             topic = topic.by(author.clone());
         }
-        Ok(Self(One { name, topic }))
+        Ok(Self { name, topic })
     }
 }
 

@@ -78,7 +78,7 @@ pub(super) async fn answer(
         None => Awaited { ids: vec![id], keys: None },
     };
     // Requests that don't wait shouldn't pay for the size of this future.
-    let reach = Box::pin(wait.reach(gossiper, &awaited)).await.unwrap_or_default();
+    let (_, reach) = Box::pin(wait.reach(gossiper, &awaited)).await.unwrap_or_default();
     // The message is stored either way, and reaches the others later.
     let status = if wait.is_met_by(&reach) { success } else { StatusCode::ACCEPTED };
     (status, Json(reach_json(id, reach))).into_response()

@@ -25,6 +25,8 @@ const HEAD_START: Duration = Duration::from_millis(100);
 const ANSWER_TIME_MIN: Duration = Duration::from_millis(10);
 /// How often a wait looks whether enough members are up. If they aren't, the remaining members get this long to answer.
 const MEMBERS_POLL: Duration = Duration::from_millis(500);
+/// How often a wait looks whether a change that a client has named has arrived at this node.
+const ARRIVAL_POLL: Duration = Duration::from_millis(100);
 
 /// For how many nodes and zones a request waits, and how long.
 #[derive(Clone, Copy)]
@@ -43,10 +45,14 @@ pub(super) struct Awaited {
     pub(super) keys: Option<(Topic, Vec<ChangedKey>)>,
 }
 
+/// The reach of one message of a request, and the index of that message.
+type Reached = (usize, ZoneReach);
+
 /// The key of a change. A member that has a newer change of the key counts as having this change.
 pub(super) struct ChangedKey {
     pub(super) key: String,
-    /// `None` if this node has stored the change, so that the key's newest change here can't be older.
+    /// `None` if this node has stored the change, so that the key's newest change here can't be older. Otherwise, a client has
+    /// named the change, and its id may belong to another key or topic, or to no message at all.
     pub(super) version: Option<u64>,
 }
 
@@ -56,12 +62,23 @@ impl Awaited {
         Self { ids: vec![id], keys: Some((topic, vec![ChangedKey { key, version: None }])) }
     }
 
-    /// The change that has replaced the message with this index.
-    fn newer(&self, index: usize) -> Option<MessageId> {
+    /// The key of the message with this index, if a client has named that change.
+    pub(super) fn named_key(&self, index: usize) -> Option<&str> {
+        let ChangedKey { key, version } = &self.keys.as_ref()?.1[index];
+        version.map(|_| &**key)
+    }
+
+    /// The message to ask the members about. It is never an id that only a client has vouched for.
+    fn subject(&self, index: usize) -> Option<MessageId> {
+        if self.named_key(index).is_some() { self.newest(index) } else { Some(self.ids[index]) }
+    }
+
+    /// This node's newest change of a key, unless it is older than the change with this index.
+    fn newest(&self, index: usize) -> Option<MessageId> {
         let (topic, keys) = self.keys.as_ref()?;
         let (id, ChangedKey { key, version }) = (self.ids[index], &keys[index]);
         let newest = topic.newest_change(key)?;
-        version.is_none_or(|version| newest > (version, id)).then_some(newest.1)
+        version.is_none_or(|version| newest >= (version, id)).then_some(newest.1)
     }
 }
 
@@ -83,7 +100,7 @@ impl Wait {
     }
 
     /// Returns the reach of the first message that too few nodes or zones have, or else of the last one.
-    pub(super) async fn reach(self, gossiper: &Gossiper, awaited: &Awaited) -> Option<ZoneReach> {
+    pub(super) async fn reach(self, gossiper: &Gossiper, awaited: &Awaited) -> Option<Reached> {
         tokio::select! {
             biased;
             reach = self.reach_of_all(gossiper, awaited) => return reach,
@@ -106,12 +123,17 @@ impl Wait {
 
     /// Usually, the same members have all messages, and a few questions show that. The questions about each message run beside
     /// those, because they also succeed if the members have different parts or newer changes, or if a packet gets lost.
-    async fn reach_of_all(self, gossiper: &Gossiper, awaited: &Awaited) -> Option<ZoneReach> {
-        let (start, ids) = (Instant::now(), &awaited.ids);
-        if ids.len() <= QUESTIONS_MAX {
+    async fn reach_of_all(self, gossiper: &Gossiper, awaited: &Awaited) -> Option<Reached> {
+        let (start, count) = (Instant::now(), awaited.ids.len());
+        if count <= QUESTIONS_MAX {
             return self.reach_of_each(gossiper, awaited, start).await;
         }
-        let mut common = pin!(gossiper.common_reach(ids, self.count, self.zones, self.time).fuse());
+        let common = async {
+            let ids: Option<Vec<_>> = (0..count).map(|index| awaited.subject(index)).collect();
+            let reach = gossiper.common_reach(&ids?, self.count, self.zones, self.time).await?;
+            Some((count - 1, reach))
+        };
+        let mut common = pin!(common.fuse());
         if let Ok(Some(reach)) = timeout(HEAD_START.min(self.time / 10), &mut common).await {
             return Some(reach);
         }
@@ -127,19 +149,35 @@ impl Wait {
         gossiper: &Gossiper,
         awaited: &Awaited,
         start: Instant,
-    ) -> Option<ZoneReach> {
-        let ask = |index: usize| {
-            let time = self.time.saturating_sub(start.elapsed()).max(ANSWER_TIME_MIN);
-            let newer = move || awaited.newer(index);
-            gossiper.reach_or_newer(awaited.ids[index], newer, self.count, self.zones, time)
-        };
+    ) -> Option<Reached> {
+        let ask = |index: usize| self.reach_of_one(gossiper, awaited, index, start);
         let mut answers = stream::iter(0..awaited.ids.len()).map(ask).buffered(QUESTIONS_MAX);
         let mut last = None;
         while let Some(reach) = answers.next().await {
-            if !self.is_met_by(last.insert(reach)) {
+            if !self.is_met_by(&last.insert(reach).1) {
                 break;
             }
         }
         last
+    }
+
+    /// No member counts while this node has neither the change nor a newer one.
+    async fn reach_of_one(
+        self,
+        gossiper: &Gossiper,
+        awaited: &Awaited,
+        index: usize,
+        start: Instant,
+    ) -> Reached {
+        let time_left = || self.time.saturating_sub(start.elapsed());
+        let id = loop {
+            match awaited.subject(index) {
+                Some(id) => break id,
+                None if time_left().is_zero() => return (index, ZoneReach::default()),
+                None => sleep(time_left().min(ARRIVAL_POLL)).await,
+            }
+        };
+        let (newer, time) = (move || awaited.newest(index), time_left().max(ANSWER_TIME_MIN));
+        (index, gossiper.reach_or_newer(id, newer, self.count, self.zones, time).await)
     }
 }
