@@ -7,9 +7,9 @@ use gossiperd_api::KeyEntry;
 use gossiperd_api::answer::{KeyHistory, Keys, Pinned, Topic, Topics};
 use gossiperd_api::changes::StoredChange;
 use gossiperd_api::request::{KeyListing, Paging, TopicListing};
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 
-use crate::remote::{Remote, refusal};
+use crate::remote::{Remote, is_too_old_for};
 use crate::{Failure, warn_if_stale};
 
 /// The most items that a node puts on a page.
@@ -100,9 +100,7 @@ impl<'a> KeyList<'a> {
                     }
                     return Ok(page);
                 }
-                Err(error)
-                    if query.tombstones && refusal(&error) == Some(StatusCode::BAD_REQUEST) =>
-                {
+                Err(error) if query.tombstones && is_too_old_for(&error, "tombstones") => {
                     self.tombstones = None;
                 }
                 Err(error) => return Err(error),

@@ -47,6 +47,8 @@ pub(super) struct Refused {
     pub(super) may_be_rotating: bool,
     /// The answer is a page, and the node at another URL may be back soon.
     awaits_other_node: bool,
+    /// The answer comes from a server other than a node, such as a gateway.
+    is_page: bool,
 }
 
 impl fmt::Display for Refused {
@@ -74,6 +76,16 @@ pub fn refusal(error: &Failure) -> Option<StatusCode> {
 /// The code of the answer, if the error is an answer that has one.
 pub fn code(error: &Failure) -> Option<Code> {
     as_refused(error)?.code
+}
+
+/// Whether a node itself has refused a request because it is too old for this parameter, or for the request's method.
+/// A gateway's 400 or 405 says nothing about the node.
+pub fn is_too_old_for(error: &Failure, parameter: &str) -> bool {
+    let by_node = as_refused(error).filter(|refused| !refused.is_page);
+    by_node.is_some_and(|Refused { status, reason, .. }| match *status {
+        StatusCode::BAD_REQUEST => reason.contains(&format!("unknown field `{parameter}`")),
+        status => status == StatusCode::METHOD_NOT_ALLOWED,
+    })
 }
 
 /// Whether the error is the refusal of a token file that has just worked, so that the next attempt may succeed.
@@ -234,7 +246,14 @@ impl Remote {
         if url.origin().ascii_serialization() != origin {
             reason += &format!(". {origin} redirects to {url}: change --url to match");
         }
-        Refused { status: *status, reason, code, may_be_rotating: false, awaits_other_node: false }
+        Refused {
+            status: *status,
+            reason,
+            code,
+            may_be_rotating: false,
+            awaits_other_node: false,
+            is_page: answer.is_page,
+        }
     }
 }
 

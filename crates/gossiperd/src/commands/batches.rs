@@ -17,8 +17,7 @@ use gossiperd_api::rollout::report::Stamp;
 use gossiperd_api::{Code, KeyEntry};
 use gossiperd_client::pages::KeyList;
 use gossiperd_client::remote::{
-    Remote, add_doubt, code, explain, idempotency_key, is_in_doubt, keep_doubt, may_pass, reason,
-    refusal,
+    Remote, add_doubt, code, explain, idempotency_key, is_in_doubt, may_pass, reason, refusal,
 };
 use gossiperd_client::write::{Condition, Write};
 use reqwest::{Method, StatusCode};
@@ -233,10 +232,10 @@ impl<'a> Run<'a> {
             }
             Err(error) => error,
         };
-        if self.may_skip(&error) {
-            return self.drop_conflicts(count).await.map_err(|last| keep_doubt(&error, last));
-        }
         self.is_in_doubt |= is_in_doubt(&error);
+        if self.may_skip(&error) {
+            return self.drop_conflicts(count).await;
+        }
         match refusal(&error) {
             // Releases up to 0.6.0 have the path, but not the method.
             Some(StatusCode::METHOD_NOT_ALLOWED) => {
@@ -290,6 +289,7 @@ impl<'a> Run<'a> {
         let answers = join_all(writes.into_iter().map(|write| self.send_single(write))).await;
         let (skipped_before, mut failure) = (self.skipped, None);
         for ((key, is_removal), answer) in changes.into_iter().zip(answers) {
+            self.is_in_doubt |= answer.as_ref().is_err_and(is_in_doubt);
             match answer {
                 Ok(id) => self.written.push(written(key, is_removal, id)),
                 Err(error) if self.may_skip(&error) => {
@@ -297,7 +297,6 @@ impl<'a> Run<'a> {
                     self.skipped += 1;
                 }
                 Err(error) => {
-                    self.is_in_doubt |= is_in_doubt(&error);
                     failure.get_or_insert_with(|| format!("the key {key:?}: {}", reason(&error)));
                 }
             }

@@ -7,8 +7,8 @@ use gossiperd_api::answer::RemovedKeys;
 use gossiperd_api::request::Prefix;
 use gossiperd_api::rollout::command;
 use gossiperd_api::{KeyEntry, PAYLOAD_MAX};
-use gossiperd_client::pages::KeyList;
-use gossiperd_client::remote::{Remote, explain, refusal};
+use gossiperd_client::pages::each_key;
+use gossiperd_client::remote::{Remote, explain, is_in_doubt, refusal};
 use gossiperd_client::write::{Condition, Write};
 use gossiperd_client::{note, warn_if_stale};
 use gossiperd_process::output::print;
@@ -141,13 +141,13 @@ async fn remove_prefix(
         keys.push(entry.key().to_owned());
         Ok(())
     };
-    let (mut list, mut earlier) =
-        (KeyList::new(node, topic, reach.needs_proof()), Earlier::default());
-    list.read_prefix(prefix, collect).await?;
-    earlier.add_tombstones(list.into_tombstones(), |_| true);
+    each_key(node, topic, prefix, collect).await?;
     applied::check_count(waiter.as_ref(), keys.len())?;
     let removals = keys.iter().map(|key| Write::new(topic, key, reach)).collect();
     let written = job.write_all(removals, |_| {}).await?;
+    let mut earlier = Earlier::default();
+    job.list_removals(&mut earlier, prefix, |_| true).await?;
+    earlier.leave_out(&written);
     job.verify(&earlier).await?;
     drop(progress);
     print(keys.len().to_string())?;
@@ -175,6 +175,8 @@ async fn remove_at_node(
     match refusal(&error) {
         Some(StatusCode::METHOD_NOT_ALLOWED) => Ok(None),
         Some(status) if !status.is_server_error() => Err(error),
+        // Such an error ends with its own sentence about the doubt.
+        _ if is_in_doubt(&error) => Err(explain(&error, |reason| format!("{reason}\n{advice}"))),
         _ => Err(explain(&error, |reason| format!("{reason}\n{doubt}. {advice}"))),
     }
 }

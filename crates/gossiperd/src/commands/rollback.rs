@@ -49,12 +49,12 @@ struct Present {
     files: Files,
     /// The conditions under which the files are unchanged.
     conditions: HashMap<String, Condition>,
-    /// The changes that have led to these files.
+    /// The changes that have written these files.
     changes: Earlier,
 }
 
 /// Fails unless the topic's files are this revision.
-async fn read(mut list: KeyList<'_>, revision: &SetId) -> Result<Present, Failure> {
+async fn read(node: &Remote, topic: &str, revision: &SetId) -> Result<Present, Failure> {
     let (mut conditions, mut changes) = (HashMap::new(), Earlier::default());
     let visit = |key: &str, it: &Message| {
         conditions.extend(it.id.parse().map(|id| (key.into(), Condition::Matches(id))));
@@ -62,8 +62,7 @@ async fn read(mut list: KeyList<'_>, revision: &SetId) -> Result<Present, Failur
             changes.add_value(it);
         }
     };
-    let (export, _) = fetch(&mut list, "", visit).await?;
-    changes.add_tombstones(list.into_tombstones(), |key| key != OVERRIDE_KEY);
+    let (export, _) = fetch(&mut KeyList::new(node, topic, false), "", visit).await?;
     let mut files =
         Files::from_iter(export.entries().iter().map(|it| (it.key.to_string(), it.clone())));
     files.remove(OVERRIDE_KEY);
@@ -97,7 +96,7 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
         )
         .into());
     }
-    let present = read(KeyList::new(&node, topic, false), &overview.revision).await?.files;
+    let present = read(&node, topic, &overview.revision).await?.files;
     let values = Vec::from_iter(wanted.iter().filter_map(|(key, it)| match present.get(key) {
         None => Some(ImportStep::Add(it.clone())),
         Some(old) => (old.value != it.value).then(|| ImportStep::Change(it.clone())),
@@ -119,8 +118,7 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     if_interrupted("interrupted before anything was changed");
     let waiter = Waiter::open(&args.wait, &args.client, topic).await?;
     applied::check_count(waiter.as_ref(), values.len() + removals.len())?;
-    let list = KeyList::new(&node, topic, args.reach.needs_proof());
-    let Present { conditions, mut changes, .. } = read(list, &overview.revision).await?;
+    let Present { conditions, mut changes, .. } = read(&node, topic, &overview.revision).await?;
     // Half a rollback is no revision, and from there, the newest good one is the one that is being undone.
     let to = vec!["--to".into(), target.short().into()];
     let flags = [to, args.reach.flags(), connection_flags(&args.client)].concat();
@@ -131,6 +129,7 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     let risk = format!("{PARTIAL_ROLLOUT}. {advice}");
     let job = Job { risk: Some(&risk), ..Job::new(&node, topic, args.reach, &progress, &advice) };
     let written = job.write_all(writes, |_| {}).await?;
+    job.list_removals(&mut changes, "", |key| key != OVERRIDE_KEY).await?;
     changes.leave_out(&written);
     job.verify(&changes).await?;
     drop(progress);

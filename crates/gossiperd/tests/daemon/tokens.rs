@@ -10,7 +10,7 @@ fn answer(api: &Api, token: &str, request: &str, body: &str) -> impl Iterator<It
     api.raw(&format!("{request} HTTP/1.0\r\n{headers}\r\n\r\n{body}"))
 }
 
-fn status(api: &Api, token: &str, request: &str, body: &str) -> u16 {
+pub(crate) fn status(api: &Api, token: &str, request: &str, body: &str) -> u16 {
     answer(api, token, request, body).next().unwrap()[9..12].parse().unwrap()
 }
 

@@ -11,7 +11,8 @@ use gossiperd_api::changes::{BATCH_LINES_MAX, StoredChange, WAIT_WHILE_UP};
 use gossiperd_api::cluster::Members;
 use gossiperd_api::request::{Changing, Publishing};
 use gossiperd_api::{Message, Reach};
-use gossiperd_client::remote::{may_pass, refusal};
+use gossiperd_client::pages::KeyList;
+use gossiperd_client::remote::{is_too_old_for, may_pass, refusal};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, RequestBuilder, StatusCode};
 
@@ -75,10 +76,28 @@ impl Job<'_> {
             true => self.count_members().await,
             false => self.verify_in_parts(&earlier.changes).await,
         };
+        outcome.map_err(|error| self.unverified(&error))
+    }
+
+    /// Adds the requested removals below a prefix. A prefix can have far more tombstones than values, so a job calls this after
+    /// its writes.
+    pub(in crate::commands) async fn list_removals(
+        &self,
+        earlier: &mut Earlier,
+        prefix: &str,
+        is_requested: impl Fn(&str) -> bool,
+    ) -> Result<(), Failure> {
+        if self.reach.needs_proof() {
+            let mut list = KeyList::new(self.node, self.topic, true);
+            list.read_prefix(prefix, |_| Ok(())).await.map_err(|error| self.unverified(&error))?;
+            earlier.add_tombstones(list.into_tombstones(), is_requested);
+        }
+        Ok(())
+    }
+
+    fn unverified(&self, error: &Failure) -> Failure {
         let Self { place, advice, .. } = self;
-        outcome.map_err(|error| {
-            format!("stopped at the keys in {place} that needed no write: {error}\n{advice}").into()
-        })
+        format!("stopped at the keys in {place} that needed no write: {error}\n{advice}").into()
     }
 
     async fn verify_in_parts(&self, changes: &[(StoredChange, usize)]) -> Result<(), Failure> {
@@ -95,18 +114,17 @@ impl Job<'_> {
             let error =
                 match self.node.call_harmless::<Batch>(request, time.unwrap_or_default()).await {
                     Ok(answer) => {
-                        check_reach(self.reach, answer)
-                            .map_err(|error| format!("they are {error}"))?;
+                        self.check_verified(answer)?;
                         done += count;
                         continue;
                     }
                     Err(error) => error,
                 };
+            // Releases up to 0.11.0 refuse the parameter, and those up to 0.6.0 the method.
+            if is_too_old_for(&error, "verify") {
+                return self.count_members().await;
+            }
             let is_too_large = match refusal(&error) {
-                // Releases up to 0.11.0 refuse the parameter, and those up to 0.6.0 the method.
-                Some(StatusCode::BAD_REQUEST | StatusCode::METHOD_NOT_ALLOWED) => {
-                    return self.count_members().await;
-                }
                 Some(StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_TIMEOUT) => true,
                 _ => may_pass(&error) && self.is_too_large(bytes).await,
             };
@@ -116,6 +134,15 @@ impl Job<'_> {
             bytes_max = bytes / 2;
         }
         Ok(())
+    }
+
+    fn check_verified(&self, mut answer: Batch) -> Result<(), String> {
+        let key = answer.missed_key.take().unwrap_or_default();
+        let is_unknown = answer.at.as_ref().is_none_or(Vec::is_empty);
+        check_reach(self.reach, answer).map_err(|error| match is_unknown {
+            true => format!("no node has confirmed the change of {key:?}"),
+            false => format!("the change of {key:?} is {error}"),
+        })
     }
 
     /// An older node can only tell how many members are up.

@@ -35,6 +35,8 @@ struct Post {
 enum Reaction {
     Forward,
     Refuse(u16),
+    /// The answer of a node that doesn't know this parameter.
+    RefuseParameter(&'static str),
     HangUp,
     /// The node gets the request, and then the proxy hangs up.
     LoseAnswer,
@@ -90,6 +92,11 @@ fn serve(mut client: TcpStream, node: &str, react: &dyn Fn(&Post) -> Reaction) -
                 client,
                 "HTTP/1.1 {status} No\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
             )?;
+        }
+        Reaction::RefuseParameter(name) => {
+            let error = format!("{name}: unknown field `{name}`, expected one of `a`, `b`");
+            let head = "HTTP/1.1 400 No\r\nConnection: close\r\nContent-Type: application/json";
+            write!(client, "{head}\r\n\r\n{}", json!({ "error": error }))?;
         }
         Reaction::HangUp => {}
     }

@@ -35,6 +35,7 @@ fn is_write(post: &Post) -> bool {
 fn assert_doubt(line: &str, output: &Output) {
     let error = stderr(output);
     assert_eq!(output.status.code(), Some(1), "{line}: {error}");
+    assert!(!error.contains("may be gone"), "{line}: {error}");
     assert!(
         error.matches(DOUBT).count() == 1 && error.trim_end().ends_with(DOUBT),
         "{line}: {error}"
@@ -88,6 +89,25 @@ fn a_job_keeps_the_doubt_of_any_single_write() {
     let output = attempt("import t", &url, &file(&numbered("", 3), "1"));
     assert_doubt("import", &output);
     assert_eq!(output.stdout, b"+ 002: 1\n");
+}
+
+#[test]
+fn a_job_keeps_the_doubt_of_a_write_whose_retry_is_a_conflict() {
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    ok("import t", &node.api.url(), &file(&numbered("", 3), "1"));
+    let writes = Arc::new(AtomicUsize::new(0));
+    let urls = [writes.clone(), writes].map(|writes| {
+        proxy_for_all(&node.api, move |post| {
+            match is_write(post).then(|| writes.fetch_add(1, Ordering::Relaxed)) {
+                None => Reaction::Forward,
+                Some(0) => Reaction::HangUp,
+                Some(1) => Reaction::Refuse(412),
+                Some(_) => Reaction::Refuse(403),
+            }
+        })
+    });
+    assert_doubt("republish", &attempt("republish t", &urls.join(","), ""));
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::commands::scripts::signal;
+use crate::support::TOKEN;
+use crate::tokens::status;
 
 /// The command lines, each with whether it leaves a key alone that is as requested.
 const CASES: [(&str, bool); 14] = [
@@ -33,6 +35,11 @@ fn two_zones(cluster: &Cluster, flags: &[&str]) -> [Node; 2] {
 
 fn messages(node: &Api, topic: &str) -> Value {
     node.get(&format!("/v1/topics/{topic}/messages?limit=1000"))["messages"].take()
+}
+
+/// The parameter of a request that releases up to 0.11.0 refuse.
+fn new_parameter(post: &Post) -> Option<&'static str> {
+    ["verify", "tombstones"].into_iter().find(|name| post.head.contains(&format!("{name}=")))
 }
 
 /// Runs each case twice while the only peer is `lost`, and then until it succeeds while the peer is `back`.
@@ -113,6 +120,85 @@ fn a_newer_change_stands_in_for_one_that_retention_has_removed() {
 }
 
 #[test]
+fn an_id_proves_nothing_about_another_key_or_topic() {
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    // The node asks about a large batch in another way.
+    for count in [1, 300] {
+        let lines = file(&numbered("", count), "1");
+        ok(&format!("import t{count}"), &node.api.url(), &lines);
+        let mut listed =
+            node.api.get(&format!("/v1/topics/t{count}/keys?limit=1000"))["keys"].take();
+        let verify = |status, topic: &str, listed: &Value| {
+            let lines = Vec::from_iter(listed.as_array().unwrap().iter().map(Value::to_string));
+            let time = if status == 200 { "1m" } else { "1s" };
+            let request =
+                format!("POST /v1/topics/{topic}/keys?verify=true&reach=1&timeout={time}");
+            node.api.expect(status, &request, &lines.join("\n"))["missed_key"].take()
+        };
+        assert_eq!(verify(200, &format!("t{count}"), &listed), Value::Null);
+        assert_eq!(verify(202, "other", &listed), "000");
+        listed[count - 1]["key"] = "never-set".into();
+        assert_eq!(verify(202, &format!("t{count}"), &listed), "never-set");
+    }
+}
+
+#[test]
+fn a_token_that_only_reads_verifies_unchanged_keys() {
+    let cluster = Cluster::new();
+    let token = |name: &str| format!("{name}-0123456789abcdef0123456789abcdef");
+    let rights = [("reader", "read t"), ("writer", "write t"), ("other", "read u")];
+    let tokens = rights.map(|(name, right)| format!("token {}\n{right}\n", token(name)));
+    cluster.write("tokens", &format!("token {TOKEN}\nadmin >\n{}", tokens.concat()));
+    let a = cluster.node("a", &[]);
+    let b = cluster.node("b", &["--join", &a.address, "--token-file", &cluster.path("tokens")]);
+    a.api.wait_for_members(2);
+    let lines = file(&numbered("", 2), "1");
+    wait_until("both nodes have the keys", || {
+        attempt("import t --reach 2", &a.api.url(), &lines).status.success()
+    });
+    cluster.write("token", &token("reader"));
+    let import = format!("import t --prune --reach 2 --token-file {}", cluster.path("token"));
+    assert!(!ok(&import, &b.api.url(), &lines).1.contains("too old"));
+
+    let stored = a.api.get("/v1/topics/t/keys")["keys"][0].to_string();
+    let post = |name, verify: bool, body: &str| {
+        let request = format!("POST /v1/topics/t/keys?reach=2&timeout=1m&verify={verify}");
+        status(&b.api, &token(name), &request, body)
+    };
+    assert_eq!(post("writer", true, &stored), 200);
+    assert_eq!(post("other", true, &stored), 403);
+    assert_eq!(post("reader", false, &lines), 403);
+}
+
+#[test]
+fn an_error_names_the_first_key_that_has_missed_its_reach() {
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    let (url, lines) = (node.api.url(), file(&numbered("", 3), "1"));
+    ok("import u", &url, &lines);
+    let error = stderr(&attempt("import u --reach 2", &url, &lines)).to_owned();
+    assert!(error.contains(r#"the change of "000" is stored, but not on 2 nodes"#), "{error}");
+}
+
+#[test]
+fn a_rollback_and_a_removal_write_before_they_list_tombstones() {
+    let cluster = Cluster::new();
+    let [a, _b] = two_zones(&cluster, &[]);
+    set(&a, "a", "good");
+    let good = prove(&a);
+    set(&a, "a", "bad");
+    let url = proxy_for_all(&a.api, |post| {
+        new_parameter(post).map_or(Reaction::Forward, |_| Reaction::Refuse(403))
+    });
+    let rollback = format!("rollback t --yes --to {good} --reach 2");
+    assert!(!attempt(&rollback, &url, "").status.success());
+    assert_eq!(export(&a), file(&["a".into()], "good"));
+    assert!(!attempt("remove t --prefix a --reach 2", &url, "").status.success());
+    assert_eq!(export(&a), "");
+}
+
+#[test]
 fn a_job_stops_waiting_once_its_peers_count_as_down() {
     let cluster = Cluster::new();
     let [a, mut b] = two_zones(&cluster, &[]);
@@ -144,10 +230,19 @@ fn unchanged_keys_pass_a_size_limit_and_an_older_node_only_counts_members() {
     });
 
     let older = proxy_for_all(&a.api, |post| {
-        let is_new = ["verify=", "tombstones="].iter().any(|name| post.head.contains(name));
-        if is_new { Reaction::Refuse(400) } else { Reaction::Forward }
+        new_parameter(post).map_or(Reaction::Forward, Reaction::RefuseParameter)
     });
     let commands = ["import t --reach 2", "import t --prune --zones 2"];
+    for status in [400, 405] {
+        let gateway = proxy_for_all(&a.api, move |post| {
+            new_parameter(post).map_or(Reaction::Forward, |_| Reaction::Refuse(status))
+        });
+        for command in commands {
+            let output = attempt(command, &gateway, &lines);
+            assert!(stderr(&output).contains(&format!("answered {status}")), "{output:?}");
+            assert_eq!(output.status.code(), Some(1));
+        }
+    }
     for command in commands {
         let (_, notes) = ok(command, &older, &lines);
         assert_eq!(notes.matches("warning: ").count(), 1, "{notes}");
