@@ -101,8 +101,14 @@ impl Hooks {
         let timeout = format_duration(self.timeout);
         if self.is_stopping() {
             Err(failure("interrupted"))
+        } else if has_ended && output.wait_for_end() {
+            Err(failure(&format!("killed after {timeout}\n{}", output.so_far())))
         } else if has_ended {
-            Err(failure(&format!("killed after {timeout}\n{}", output.whole())))
+            // `setsid` and GNU `timeout` start a group of their own, which keeps the pipe open.
+            Err(failure(&format!(
+                "timed out after {timeout}: a process has left the hook's process group, and may still run\n{}",
+                output.so_far()
+            )))
         } else {
             let error = failure(&format!(
                 "still running after {timeout}: the agent can't kill it, so further hooks wait for it, \
@@ -154,8 +160,13 @@ struct Output {
 }
 
 impl Output {
+    /// Returns whether all processes have closed the pipe in time.
+    fn wait_for_end(&self) -> bool {
+        self.reading.recv_timeout(OUTPUT_TIME) != Err(mpsc::RecvTimeoutError::Timeout)
+    }
+
     fn whole(self) -> String {
-        _ = self.reading.recv_timeout(OUTPUT_TIME);
+        self.wait_for_end();
         self.so_far()
     }
 

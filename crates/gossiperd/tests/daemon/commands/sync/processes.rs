@@ -56,6 +56,21 @@ fn outlive_timeout(hook: &str, prefix: &str) {
 }
 
 #[test]
+fn a_hook_that_leaves_its_process_group_does_not_count_as_killed() {
+    if !skip::has_programs(&["setsid"]) {
+        return;
+    }
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    set(&node, "key", "1");
+    // The process ends when the test removes its folder.
+    cluster.write("hang", "");
+    let check = "--check=setsid sh -c 'while [ -e hang ]; do sleep 0.1; done'; true";
+    let agent = Agent::new(&cluster, "web", &[&node], &[check, "--hook-timeout=2s"]);
+    agent.wait_for_log("has left the hook's process group, and may still run");
+}
+
+#[test]
 fn an_agent_that_is_process_1_reaps_orphans_and_gets_the_status_of_each_hook() {
     if !skip::has_programs(&["unshare", "pgrep"]) {
         return;
