@@ -277,6 +277,9 @@ impl Rounds {
             return;
         }
         self.service.find_unproven(self.rollout.as_ref(), &self.topic);
+        if outcome.is_ok() {
+            self.apply_mode(&mut fates);
+        }
         let problem = outcome.err().map(|error| format!("can't use the folder: {error}"));
         fates.wants_retry |= problem.is_some();
         let problem = problem.or(self.topic.source.is_foreign.then(|| FOREIGN.into()));
@@ -369,15 +372,24 @@ impl Rounds {
             self.apply_newest().await?
         };
         let (Topic { open, changes, .. }, folder) = (&mut self.topic, &mut self.service.folder);
-        for (key, error) in folder.apply_mode() {
-            fates.errors.entry(key).or_insert_with(|| format!("can't apply --mode: {error}"));
-        }
         folder.inspect(open)?;
         open.retain(|key| {
             let is_lost = !changes.contains_key(key) && folder.content(key).is_some();
             is_lost || fates.errors.contains_key(key) || fates.pending.contains(key)
         });
         Ok(())
+    }
+
+    /// This comes last in a round, because any other error of a key matters more. A file system without modes only gets a
+    /// warning, since no retry or repair could apply its keys.
+    fn apply_mode(&mut self, fates: &mut Fates) {
+        for (key, error) in self.service.folder.apply_mode() {
+            if error.kind() == io::ErrorKind::Unsupported {
+                self.service.port.note(format!("can't apply --mode to {key}: {error}"));
+            } else {
+                fates.errors.entry(key).or_insert_with(|| format!("can't apply --mode: {error}"));
+            }
+        }
     }
 
     fn become_ready(&mut self, fates: &Fates) {

@@ -309,7 +309,10 @@ impl Folder {
         let records = records.chain(settled.clone()).map(|(key, it)| (key, Some(it))).collect();
         let mut unloaded = Vec::from_iter(steps.iter().map(|it| it.key.into()));
         unloaded.extend(self.changed_by_hand(settled).cloned());
-        self.close_journal(records, unloaded)
+        self.close_journal(records, unloaded)?;
+        // A step's file has got `--mode` before it was put in place.
+        steps.iter().for_each(|step| _ = self.unknown_modes.remove(step.key));
+        Ok(())
     }
 
     /// Empties the journal, and with the same atomic write, stores these records and the keys that need a reload.

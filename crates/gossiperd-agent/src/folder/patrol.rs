@@ -57,13 +57,17 @@ impl Folder {
     }
 
     /// Gives `--mode` to each file that the agent has written, once per process. An edited file gets it when the edit is
-    /// undone. Returns the keys for which that has failed, and which the next call tries again.
+    /// undone. Returns the keys for which that has failed, which the next call tries again
+    /// unless the file system has no modes.
     pub(crate) fn apply_mode(&mut self) -> BTreeMap<String, io::Error> {
         let mut failures = BTreeMap::new();
         self.unknown_modes.retain(|key| {
             let written = self.state.records.get(key).and_then(|record| record.hash.as_ref());
             let outcome = written.map_or(Ok(true), |hash| self.tree.apply_mode(key, hash));
-            let is_done = matches!(outcome, Ok(true));
+            let is_done = match &outcome {
+                Ok(has_mode) => *has_mode,
+                Err(error) => error.kind() == io::ErrorKind::Unsupported,
+            };
             failures.extend(outcome.err().map(|error| (key.clone(), error)));
             !is_done
         });

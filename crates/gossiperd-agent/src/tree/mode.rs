@@ -34,7 +34,11 @@ impl Tree {
         }
         // This needs no sync, because the next start repeats it.
         file.set_permissions(Permissions::from_mode(mode))?;
-        if has_mode()? { Ok(true) } else { Err(io::Error::other("the file system ignores modes")) }
+        if has_mode()? {
+            Ok(true)
+        } else {
+            Err(io::Error::new(io::ErrorKind::Unsupported, "the file system ignores modes"))
+        }
     }
 }
 

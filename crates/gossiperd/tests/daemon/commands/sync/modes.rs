@@ -59,3 +59,30 @@ fn a_mode_that_cannot_be_applied_is_a_failure_until_it_can() {
     stdout(&["set", "t", "key", "secret", WAIT, &url], "");
     assert_eq!(mode(&cluster), 0o600);
 }
+
+#[test]
+fn a_mode_that_cannot_be_applied_hides_no_failed_reload() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let url = format!("--url={}", node.api.url());
+    set(&node, "key", "secret");
+    let Some(mut once) = unprivileged(&cluster) else { return };
+    once.args(["sync", "t", &cluster.path("web"), "--once", "--mode=644", "--reload=false", &url]);
+    assert!(!once.status().unwrap().success());
+    chown(cluster.path("web/key"), Some(0), None).unwrap();
+
+    let flags = ["--mode=600", "--reload=false", "--start-grace=1ms"];
+    let agent = Agent::of(unprivileged(&cluster).unwrap(), &cluster, "web", &[&node], &flags);
+    agent.wait_for_log(r#""key" isn't applied: reload:"#);
+}
+
+#[test]
+fn a_newly_written_file_is_applied_although_it_does_not_keep_its_mode() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let _agent =
+        Agent::new(&cluster, "web", &[&node], &["--mode=600", "--reload=chmod 644 web/key"]);
+    wait_for_agents(&node, "t", 1);
+    stdout(&["set", "t", "key", "secret", WAIT, &format!("--url={}", node.api.url())], "");
+    assert_eq!(mode(&cluster), 0o644);
+}
