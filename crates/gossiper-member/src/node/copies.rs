@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use gossiper_core::NodeId;
+use gossiper_core::{NodeId, RumorId, StreamDigest};
 
 use super::context::Context;
+use super::frames::Frames;
 use super::trace::Traces;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
@@ -37,6 +38,16 @@ pub(super) struct Copies {
 impl Copies {
     pub(super) fn new(is_enabled: bool) -> Self {
         Self { is_enabled, published: Vec::new(), recent: VecDeque::new() }
+    }
+
+    /// Whether the node should take a copy that has arrived. Behind a gap, the message would only wait in the reorder
+    /// buffer, and count toward a write's reach while the node still shows the old value.
+    pub(super) fn is_useful(cx: &Context, id: RumorId) -> bool {
+        let RumorId { origin, incarnation, sequence } = id;
+        let upto = sequence.saturating_sub(1);
+        let earlier = StreamDigest { origin, incarnation, upto, beyond: Vec::new() };
+        cx.core.missing(&earlier).is_none()
+            && !Frames::overflow(cx, |_| false).is_some_and(|must_wait| must_wait(id))
     }
 
     /// Call this when the traces have the message.

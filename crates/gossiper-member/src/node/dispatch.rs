@@ -10,6 +10,7 @@ use gossiper_core::{self as core, DIALECT, Frame, Message, NodeId, Payload, Rumo
 use super::ask::repair::Repair;
 use super::ask::survey;
 use super::change::{Accepted, Change};
+use super::copies::Copies;
 use super::frames::Frames;
 use super::past::SPARSE;
 use super::peers::Connection;
@@ -367,8 +368,7 @@ impl Node {
 
     fn on_copy(&mut self, from: NodeId, id: RumorId, record: Record) {
         let cx = &mut self.cx;
-        let is_refused = Frames::overflow(cx, |_| false).is_some_and(|must_wait| must_wait(id));
-        if id.origin == from && !is_refused {
+        if id.origin == from && Copies::is_useful(cx, id) {
             let payload = Payload::kept(record.as_bytes().len());
             cx.core.on_copy(cx.core_now(), id, &payload, &mut cx.outbox);
             self.carry_out([Arrived { id: Some(id), record, carrier: Carrier::copy(from) }]);

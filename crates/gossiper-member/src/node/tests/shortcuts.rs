@@ -122,17 +122,35 @@ fn a_publisher_spends_only_some_of_its_bandwidth_on_copies() {
 }
 
 #[test]
+fn a_copy_behind_a_gap_is_left_to_the_tree() {
+    let mut cluster = mesh(&[]);
+    cluster.loses = Box::new(|_| true);
+    cluster.set(1, "flag", "lost");
+    cluster.loses = Box::new(has_rumors);
+    cluster.set(1, "flag", "next");
+    cluster.run_for(Duration::from_millis(50));
+    assert_eq!(cluster.hosts[2].node.cx.core.payload_count(), 0);
+}
+
+/// The gap is in the publisher's previous incarnation.
+#[test]
 fn a_full_reorder_buffer_refuses_a_copy() {
     let mut cluster = mesh(&[]);
     cluster.hosts[2].log.limit_hidden(2, usize::MAX);
     cluster.loses = Box::new(|_| true);
     cluster.set(1, "flag", "lost");
+    cluster.crash(1);
     cluster.loses = Box::new(has_rumors);
+    for other in [0, 2] {
+        cluster.connect(1, other);
+        cluster.tell(1, other, Event::TakesShortcuts);
+    }
+    cluster.run_for(Duration::from_millis(100));
     (0..10).for_each(|number| cluster.set(1, "flag", &number.to_string()));
     let arrived = cluster.hosts[2].node.cx.core.payload_count();
     assert!((2..5).contains(&arrived), "{arrived}");
     cluster.loses = Box::new(|_| false);
-    cluster.run_until(|cluster| cluster.history(2, "flags") == cluster.history(1, "flags"));
+    cluster.run_until(|cluster| cluster.hosts[2].node.cx.core.payload_count() == 11);
 }
 
 /// Node 2 lacks a change that no frame brings, while a long packet keeps arriving. Returns how long its fetch waits.
