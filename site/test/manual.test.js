@@ -252,7 +252,7 @@ describe("the manual in a browser", () => {
     const cases = {
       "virtual time": /^learn\/virtual-time/, "check_acks": /^(learn|repository\/PROTOCOL)/, "--retain-total": /^(daemon|reference)\//,
       "troublesh": /^daemon\/troubleshooting/, "invalidaton": /^daemon\/recipes\/cache-invalidation/,
-      "how do I rotate the secret?": /^daemon\/operations/,
+      "how do I rotate the secret?": /^daemon\/maintenance/,
     };
     for (const [text, best] of Object.entries(cases)) assert.match((await search(text))[0], best, text);
     await search("check_acks");

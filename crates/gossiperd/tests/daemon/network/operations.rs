@@ -1,5 +1,5 @@
-//! Follows `docs/daemon/operations.md` on machines that have their own files, host names, and networks. One
-//! DNS name stands for all of them.
+//! Follows the manual's procedures for operators on machines that have their own files, host names, and
+//! networks. One DNS name stands for all of them.
 
 mod application;
 mod disaster;
@@ -18,18 +18,23 @@ use crate::volume::Volume;
 
 const ALL: &[usize] = &[1, 2, 3];
 
-const PAGE: &str = include_str!("../../../../../docs/daemon/operations.md");
+const DISASTER_RECOVERY: &str = include_str!("../../../../../docs/daemon/disaster-recovery.md");
+const PAGES: [&str; 4] = [
+    include_str!("../../../../../docs/daemon/operations.md"),
+    include_str!("../../../../../docs/daemon/maintenance.md"),
+    include_str!("../../../../../docs/daemon/backups.md"),
+    DISASTER_RECOVERY,
+];
 const BACK_UP: &str = "gossiperd backup";
 const RESTORE: &str = "old-XXXXXX";
 
 /// The blocks that only [`newer_values`] follows.
 fn blocks_for_whole_cluster() -> BTreeSet<&'static str> {
-    let (_, section) = PAGE.split_once("### Restore the whole cluster").unwrap();
-    blocks_of(section.split_once("\n## ").unwrap().0).collect()
+    blocks_of(DISASTER_RECOVERY).collect()
 }
 
 fn blocks() -> impl Iterator<Item = &'static str> {
-    blocks_of(PAGE)
+    PAGES.into_iter().flat_map(blocks_of)
 }
 
 fn blocks_of(text: &str) -> impl Iterator<Item = &str> {
@@ -93,7 +98,7 @@ impl Machines {
         self.attempt(numbers, &format!("set +eu\n{block}"))
     }
 
-    /// Returns the page's first block that has these words, and counts it as used.
+    /// Returns the pages' first block that has these words, and counts it as used.
     fn take(&self, words: &str) -> &'static str {
         let block = blocks().find(|block| block.contains(words)).expect(words);
         self.unused.lock().unwrap().remove(block);
