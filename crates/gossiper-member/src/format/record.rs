@@ -52,7 +52,8 @@ pub const ZONES: u64 = 6;
 pub const AUDITS: u64 = 4;
 /// From this format on, a member skips fields that it doesn't know.
 pub const SKIPS_FIELDS: u64 = 1;
-/// From this format on, a member doesn't need a full mesh.
+/// From this format on, a member doesn't need a full mesh. If a cluster of more than 80 members
+/// has one that does, such as version 0.1, messages of 1 KiB or more can take some seconds longer.
 pub const SPARSE: u64 = 3;
 
 /// The last message that a publisher sent before its restart. The first one after it says so, because

@@ -4,7 +4,8 @@ use gossiper_core::{NodeId, RumorId};
 
 use crate::format::fields::{Field, Malformed, Reader, put, put_ids, put_list};
 
-/// From this [format](crate::format::record::FORMAT) on, members answer surveys.
+/// From this [format](crate::format::record::FORMAT) on, members answer surveys. So a member of
+/// version 0.1 has no delivery traces.
 pub const SURVEYS: u64 = 3;
 /// How many members a question can name.
 pub const ASKED_MAX: usize = 100;

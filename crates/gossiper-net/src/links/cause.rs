@@ -53,7 +53,8 @@ pub enum Cause {
     LocalOutdated,
     /// Two running nodes have its name, at these addresses. This node talks to the first.
     SameName([Arc<str>; 2]),
-    /// It talks to another node with this node's name.
+    /// It talks to another node with this node's name. In this situation, a node of version 0.7.0 or earlier can
+    /// log that its seed "has another secret".
     LocalSameName,
     /// The same, said of this node itself.
     Displaced,

@@ -17,6 +17,8 @@ const LIFETIME: u64 = 14;
 const SHARDED: u64 = 15;
 const CHANNEL: u64 = 16;
 const PREDECESSOR: u64 = 20;
+/// Version 0.4.1 lacks this field. So at such a node, the time that a `PUBLISH` has waited for a
+/// frozen node doesn't count toward the message's age.
 const DELAY: u64 = 21;
 
 /// How long a short-lived message lives, counted from its publication.

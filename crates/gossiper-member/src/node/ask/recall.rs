@@ -3,6 +3,9 @@
 //! Retention can remove a message long before its key may be forgotten. So when a peer says that it no longer
 //! has messages that this node lacks, the node asks it for their keys. If that peer has missed some itself, the
 //! node asks the others, one at a time.
+//!
+//! A node of version 0.4.0 doesn't ask. So it lacks the keys of the messages that retention had removed before
+//! that node joined or was rolled back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
