@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::bounds::Figure;
 use crate::effect::Effect;
 
-/// A promise. Most are sentences of `docs/daemon/guarantees.md`.
+/// A promise. Most are sentences of `docs/daemon/guarantees.md`, and `docs/internals/exceptions.md` has their rare cases.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Guarantee {
     /// A stored message survives kills and power failures.
