@@ -26,8 +26,9 @@ const FAILOVER_WAIT = 2000;
 // How far the clocks of the client and of a node may differ. Beyond it, new keys can be late.
 const CLOCK_TOLERANCE = 60_000;
 export const TOMBSTONES_MAX = 10_000;
-// Nodes forget tombstones, by default after a week at the earliest. So a missing one only shows a
-// loss to a replica that has been current within this time.
+// Nodes forget tombstones. That of an expired value can go an hour after its TTL if a limit passes
+// it, and otherwise stays for the retention, by default a week. So a missing tombstone only
+// suggests a loss to a replica that has been current within this time.
 const AWAY_MAX = 24 * 3_600_000;
 // Judging the values that a node lacks takes a scan. The changes of this time share one.
 const RECHECK_STEP = 1000;

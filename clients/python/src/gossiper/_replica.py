@@ -26,8 +26,9 @@ FAILOVER_WAIT = 2.0
 # How far the clocks of the client and of a node may differ. Beyond it, new keys can be late.
 CLOCK_TOLERANCE = 60.0
 TOMBSTONES_MAX = 10_000
-# Nodes forget tombstones, by default after a week at the earliest. So a missing one only shows a
-# loss to a replica that has been current within this time.
+# Nodes forget tombstones. That of an expired value can go an hour after its TTL if a limit passes
+# it, and otherwise stays for the retention, by default a week. So a missing tombstone only
+# suggests a loss to a replica that has been current within this time.
 AWAY_MAX = 24 * 3600.0
 # Judging the values that a node lacks takes a scan. The changes of this time share one.
 RECHECK_STEP = 1.0

@@ -7,8 +7,9 @@ use tokio::time::Instant;
 
 use super::{Name, Pass, Record, Removal, State};
 
-/// Nodes forget tombstones, by default after a week at the earliest. So a missing one only shows a loss to a
-/// view that has been current within this time.
+/// Nodes forget tombstones. That of an expired value can go an hour after its TTL if a limit passes it, and otherwise
+/// stays for the retention, by default a week. So a missing tombstone only suggests a loss to a view that
+/// has been current within this time.
 const AWAY_MAX_MS: u64 = 24 * 60 * 60 * 1000;
 /// Judging the values that a node lacks takes a scan. The changes of this time share one.
 const RECHECK_STEP: Duration = Duration::from_secs(1);
