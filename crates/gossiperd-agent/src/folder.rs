@@ -1,4 +1,20 @@
 //! Changes several files as one transaction, and remembers which files the agent has written.
+//!
+//! The transaction has an undo journal. A power failure can lose whatever isn't synced, so the agent takes these
+//! steps in order:
+//!
+//! 1. It writes the new files and the backups into `.gossiper-sync`, and syncs them in groups. With `--stage` or
+//!    `--health`, it also keeps copies of the replaced files. A copy gets its name only after its sync.
+//! 2. It writes the journal, and syncs it.
+//! 3. It renames the new files into place, deletes the removed ones, and runs the check. If the check fails, it
+//!    puts the backups back.
+//! 4. It syncs each folder on the changed paths once.
+//! 5. It empties the journal with one atomic write, which commits the change or ends the rollback.
+//! 6. It runs the reload, and reports.
+//!
+//! A failed `fsync` or `close` fails the change, because file systems such as NFS can report a lost write only at
+//! the `close`. The agent's simulation has no syncs, so `commands/sync/durability.rs` in the daemon's tests
+//! checks this order with strace.
 
 mod copies;
 mod manifest;
