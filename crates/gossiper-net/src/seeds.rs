@@ -26,7 +26,7 @@ const NAMES_MAX: usize = 10;
 
 /// Internal: what the log and `gossiperd members` advise about a silent seed.
 pub const SEED_ADVICE: &str = "If a seed is gone for good, replace it with a running member in --join, and restart. \
-    Remove a seed only if another running member with the data remains in the list, or to found a new, empty cluster. \
+    Remove a seed only if another running member with the data remains in the list, or to bootstrap a new, empty cluster. \
     If a seed is the node's own address behind a NAT, pass that address to --advertise";
 /// Internal: what they advise about an awaited member, which may be the only one that names the seed with the data.
 pub const MEMBER_ADVICE: &str = "Their logs name the silent seeds. If the cluster has data, add a running member \
@@ -38,7 +38,7 @@ impl Gossiper {
     /// An empty node can't tell a new cluster from one whose members are down. So it becomes current only through a
     /// member that has been current, or once every address of every node that it knows has answered. The list is empty
     /// from then on. If a seed is gone for good, join a running member in its place. Restart the node without that
-    /// seed only if another running member with the data remains among the seeds, or to found a new, empty cluster.
+    /// seed only if another running member with the data remains among the seeds, or to bootstrap a new, empty cluster.
     #[must_use]
     pub fn silent_seeds(&self) -> Vec<String> {
         self.0.board.awaited().seeds

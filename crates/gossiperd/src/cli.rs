@@ -100,7 +100,7 @@ pub(crate) enum Command {
     Upload(UploadArgs),
     /// Show each stage's revision and machines, and why a change is waiting
     Rollout(RolloutArgs),
-    /// Return a topic to the newest other revision that all stages have proven
+    /// Roll a topic back to the newest other revision that all stages passed
     ///
     /// It shows the diff, and asks for confirmation. It skips revisions that someone has undone.
     Rollback(RollbackArgs),

@@ -65,10 +65,10 @@ pub struct ServeArgs {
     ///
     /// One seed is enough, and several are safer. Without a member's name, the host may be a DNS
     /// name for several nodes, including this one. Avoid a name that lists only running containers:
-    /// an empty node that starts first then finds only itself, and founds a new cluster.
+    /// an empty node that starts first then finds only itself, and bootstraps a new cluster.
     ///
     /// Replace a lost seed with a running member. Remove a seed only if another running member with
-    /// the data remains in the list, or to found a new cluster.
+    /// the data remains in the list, or to bootstrap a new cluster.
     #[arg(long, value_name = "ADDRESS", value_parser = seeds)]
     pub(crate) join: Vec<Seeds>,
 

@@ -190,7 +190,7 @@ pub(crate) struct ImportArgs {
     #[arg(long)]
     pub(crate) prune: bool,
 
-    /// Never repeat a value or a removal that a failed or dead agent holds; for pipelines
+    /// Never retry a value or a removal that a failed or dead agent blocks; for pipelines
     #[arg(long)]
     pub(crate) no_repeat: bool,
 

@@ -75,7 +75,7 @@ pub(crate) struct SyncArgs {
 
     /// Remove the agent's report when it stops, so that no rollout waits for a machine that is gone
     ///
-    /// Rollouts also go on if the agent dies while it runs proven files.
+    /// Rollouts also continue if the agent dies while it runs files that have passed.
     #[arg(long)]
     pub(crate) deregister: bool,
 
@@ -186,7 +186,7 @@ pub(crate) struct UploadArgs {
     #[arg(long)]
     pub(crate) prune: bool,
 
-    /// Never repeat a value or a removal that a failed or dead agent holds; for pipelines
+    /// Never retry a value or a removal that a failed or dead agent blocks; for pipelines
     #[arg(long)]
     pub(crate) no_repeat: bool,
 
@@ -247,7 +247,7 @@ pub(crate) struct RollbackArgs {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(crate) topic: String,
 
-    /// Return to this good revision, named by its first digits; `gossiperd rollout` lists them
+    /// Roll back to this good revision, named by its first digits; `gossiperd rollout` lists them
     #[arg(long, value_name = "REVISION", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) to: Option<String>,
 

@@ -100,7 +100,7 @@ fn a_new_node_names_its_silent_seeds_and_the_way_out() {
         wait_for_words(&node, "a", &format!("{seed} (the node at its address has another secret"));
     assert!(me["reason"] == "waiting" && me["silent_seeds"][0] == seed, "{me}");
     for advice in
-        ["replace it with a running member", "to found a new, empty cluster", "--advertise"]
+        ["replace it with a running member", "to bootstrap a new, empty cluster", "--advertise"]
     {
         assert!(me["error"].as_str().unwrap().contains(advice), "{me}");
     }
