@@ -1,8 +1,9 @@
-"""The OpenAPI document allows the same texts for a parameter as a node does."""
+"""The OpenAPI document describes each field, and allows the same parameters as a node does."""
 
 import json
 import random
 import re
+from collections.abc import Iterator
 from urllib.parse import quote
 
 import pytest
@@ -76,3 +77,22 @@ def test_all_durations_have_the_same_pattern():
     others = [PARAMETERS[name]["schema"] for name in ("lifetime", "resume", "heartbeat")]
     others.append(of_route("/v1/topics/{topic}/keys/{key}", "delete", "lifetime"))
     assert others == [PARAMETERS["timeout"]["schema"]] * 4
+
+
+def undescribed(part: object, path: str = "") -> Iterator[str]:
+    """The paths of the fields and parameters that have no description."""
+    if isinstance(part, list):
+        part = dict(enumerate(part))
+    if not isinstance(part, dict):
+        return
+    is_field, is_parameter = path.split("/")[-2:-1] == ["properties"], "in" in part
+    if (is_field or is_parameter) and not part.get("description"):
+        yield path
+    for name, inner in part.items():
+        yield from undescribed(inner, f"{path}/{name}")
+
+
+def test_each_field_and_parameter_has_a_description() -> None:
+    nested = {"properties": {"a": {"description": "A.", "items": {"properties": {"b": {}}}}}}
+    assert list(undescribed(nested)) == ["/properties/a/items/properties/b"]
+    assert list(undescribed(DOCUMENT)) == []
