@@ -74,6 +74,7 @@ struct Entry {
 const GOSSIP_BIT: u16 = 1 << 15;
 /// The host keeps the bytes.
 const KEPT_BIT: u16 = 1 << 13;
+/// The hops share their field with the bits above. A value that has traveled further counts as this many.
 const HOPS_MAX: u32 = (KEPT_BIT - 1) as u32;
 
 impl Item for Entry {
