@@ -1,4 +1,4 @@
-"""Takes code from the manual's pages, and runs it."""
+"""Lists the manual's pages, takes code from them, and runs it."""
 
 import re
 import subprocess
@@ -6,6 +6,15 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
+
+
+def git(*arguments: str) -> list[str]:
+    return subprocess.check_output(["git", *arguments], cwd=ROOT, text=True).splitlines()
+
+
+def pages() -> list[str]:
+    listed = git("ls-files", "--cached", "--others", "--exclude-standard", "*.md")
+    return [page for page in listed if (ROOT / page).exists()]
 
 
 def read(page):

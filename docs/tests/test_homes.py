@@ -3,8 +3,7 @@
 import re
 
 import pytest
-from pages import ROOT
-from test_links import pages
+from pages import ROOT, pages
 
 CRATES = sorted(manifest.parent for manifest in ROOT.glob("crates/*/Cargo.toml"))
 README_OF_TESTS_OR_ASSETS = r"crates/[^/]+/(tests|fixture|assets)/(.*/)?README\.md"

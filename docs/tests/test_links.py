@@ -3,16 +3,7 @@
 import re
 import subprocess
 
-from pages import ROOT
-
-
-def git(*arguments):
-    return subprocess.check_output(["git", *arguments], cwd=ROOT, text=True).splitlines()
-
-
-def pages():
-    listed = git("ls-files", "--cached", "--others", "--exclude-standard", "*.md")
-    return [page for page in listed if (ROOT / page).exists()]
+from pages import ROOT, git, pages
 
 
 def test_links_and_anchors_lead_somewhere():
