@@ -20,8 +20,10 @@ use crate::log::write::commit::Publisher;
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// How many streams without messages stay in digests. See [`gossiper_core::Node::retire`].
+    /// For an hour, digests also name those that a peer offers again.
     pub spent_streams: usize,
-    /// How many streams a node remembers after they have left the digests.
+    /// How many streams a node remembers after they have left the digests. It remembers all that have left
+    /// in the last ten seconds. If a peer still has messages of a forgotten stream, they count as new.
     pub retired_streams: usize,
     /// After this many messages, a node begins another stream. Sequence numbers have 32 bits.
     pub stream_messages: u64,

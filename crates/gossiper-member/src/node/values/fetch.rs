@@ -1,4 +1,7 @@
 //! Fetches the changes that decide a peer's keys, batch after batch.
+//!
+//! In memory and on disk, an open batch takes at most twice the newest changes of the keys that it names, and one
+//! part. Beyond that, the log drops the batch's replaced values, and compaction frees their space.
 
 use std::mem;
 use std::time::{Duration, Instant};
