@@ -75,7 +75,7 @@ impl Agent {
 }
 
 impl Machines {
-    /// Runs commands at the first machine, with the variables of one of the page's blocks.
+    /// Runs commands at the first machine, with the variables of one of the manual's blocks.
     fn operate(&self, variables: &str, commands: &str) -> bool {
         let variables = self.take(variables).replace("gossiperd members", "");
         let script = format!(
