@@ -47,6 +47,15 @@ const FAILED: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(6);
 /// How many of a link's large values the node considers at once, the oldest first.
 const VALUES_MAX: usize = 64;
 
+/// A packet of which only a part has arrived.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Unfinished {
+    /// The bytes that have arrived.
+    pub arrived: usize,
+    /// The bytes of the whole packet.
+    pub len: usize,
+}
+
 /// What a node has heard of the bulk data that is on its way to it and to its peers.
 #[derive(Debug, Default)]
 pub(crate) struct Bulk {
@@ -69,7 +78,7 @@ impl Bulk {
 }
 
 impl Node {
-    /// A packet of `len` bytes from a peer is still arriving, and has grown since the last call.
+    /// A packet from a peer is still arriving, and has grown since the last call.
     ///
     /// A host whose links can be slow calls this every [`PROGRESS_INTERVAL`] for such a packet, and carries
     /// the [notices](Outbox::drain_notices). Without these calls, a value that takes longer than
@@ -79,7 +88,14 @@ impl Node {
     /// # Panics
     ///
     /// Like [`handle`](Self::handle).
-    pub fn on_arriving(&mut self, now: Instant, from: NodeId, len: usize, outbox: &mut Outbox) {
+    pub fn on_arriving(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        packet: Unfinished,
+        outbox: &mut Outbox,
+    ) {
+        let Unfinished { arrived, len } = packet;
         self.on_peer_input(now, from, outbox, |node| {
             if let Some(link) = node.links.get_mut(&from) {
                 link.on_arriving(now);
@@ -92,7 +108,7 @@ impl Node {
                 node.bulk.arriving.insert(from, now);
             }
             node.relief.on_arriving(from);
-            node.outbox.notify(from, Notice::Arriving);
+            node.outbox.notify(from, Notice::Arriving { arrived });
             node.compare_around(from);
         });
     }
@@ -104,7 +120,7 @@ impl Node {
     /// Like [`handle`](Self::handle).
     pub fn on_notice(&mut self, now: Instant, from: NodeId, notice: Notice, outbox: &mut Outbox) {
         self.on_peer_input(now, from, outbox, |node| match notice {
-            Notice::Arriving => node.on_reported(from),
+            Notice::Arriving { arrived } => node.on_reported(from, arrived),
             Notice::Coming => node.bulk.coming = Some(now),
             Notice::Waiting => _ = node.bulk.waiting.insert(from),
             Notice::Slow { to, rumors, pace } => node.on_slow(from, to, &rumors, pace),
@@ -145,8 +161,8 @@ impl Node {
         self.links.get(&to).is_some_and(|link| link.is_advancing(self.now, ADVANCES_FOR))
     }
 
-    /// A peer has reported the progress of a packet from this node.
-    fn on_reported(&mut self, to: NodeId) {
+    /// A peer has reported how many bytes of a packet from this node have arrived.
+    fn on_reported(&mut self, to: NodeId, arrived: usize) {
         let others = self.links.keys().filter(|&&peer| peer != to && self.is_sending_slowly(peer));
         let (others, now) = (others.count() as u32, self.now);
         let Some(link) = self.links.get_mut(&to) else { return };
@@ -164,7 +180,7 @@ impl Node {
             for peer in self.waiting_behind(to, &values) {
                 self.outbox.notify(peer, Notice::Coming);
             }
-            self.report_slow(to, &values);
+            self.report_slow(to, &values, arrived);
         }
     }
 

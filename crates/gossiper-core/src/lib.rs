@@ -165,7 +165,7 @@ mod transfer;
 mod unshared;
 mod zones;
 
-pub use bulk::{POSTPONED_MAX, PROGRESS_INTERVAL};
+pub use bulk::{POSTPONED_MAX, PROGRESS_INTERVAL, Unfinished};
 pub use config::{Config, Strategy};
 pub use digest::{SetDigest, StreamDigest, Summary};
 pub use id::{MessageId, NodeId, RumorId};

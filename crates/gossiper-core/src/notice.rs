@@ -15,7 +15,10 @@ use crate::{NodeId, RumorId};
 #[non_exhaustive]
 pub enum Notice {
     /// A long packet from the receiver is advancing here.
-    Arriving,
+    Arriving {
+        /// How many of its bytes have arrived.
+        arrived: usize,
+    },
     /// A large value is advancing toward a node that will pass it on to the receiver, or waits there.
     Coming,
     /// The sender [awaits large values](crate::Node::awaits_bulk), so the answer to its next digest
@@ -27,7 +30,7 @@ pub enum Notice {
         to: NodeId,
         /// The rumors.
         rumors: Vec<RumorId>,
-        /// How long a megabyte takes on that link, at least.
+        /// How long a megabyte takes on that link, judging by the bytes that have arrived.
         pace: Duration,
     },
     /// The sender delivers these rumors to a peer itself, so the receiver needn't relay them there.

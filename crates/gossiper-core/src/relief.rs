@@ -26,7 +26,7 @@ const FASTER_THAN_RECEIVER: u32 = 2;
 
 /// The same for an origin, beside the relay's link to the child. The relay can't take back the frame that it is
 /// sending, and up to four relays share the child's bandwidth, so this needs better evidence.
-const FASTER_THAN_SENDER: u32 = 4;
+const FASTER_THAN_SENDER: u32 = 3;
 
 /// A relay waits this long before it forwards a value that has arrived slowly. A [`Notice::Served`] travels
 /// behind the frames in flight, usually in the last one's datagram.
@@ -106,7 +106,8 @@ impl Node {
             return;
         }
         self.relief.compares_from = self.now + RELAYED_INTERVAL;
-        let mates = Vec::from_iter(self.zone_mates_of(neighbor));
+        let mates = self.zone_mates_of(neighbor).filter(|&mate| !self.is_sending_slowly(mate));
+        let mates = Vec::from_iter(mates);
         for drawn in self.rng.sample(mates.len(), 1) {
             self.ask_for_difference(mates[drawn]);
         }
@@ -127,7 +128,9 @@ impl Node {
     /// node's other links keep up.
     pub(crate) fn relieve(&mut self, relay: NodeId, values: &[ValueIx], is_only_slow_link: bool) {
         let Some(link) = self.links.get(&relay) else { return };
-        let Some(pace) = self.present_pace(link).max(self.expected_pace(link)) else { return };
+        let Some(pace) = self.present_pace(link, usize::MAX).max(self.expected_pace(link)) else {
+            return;
+        };
         let mut by_child = BTreeMap::<_, Vec<_>>::new();
         for &value in values {
             for child in self.left_to(relay, value) {
@@ -146,16 +149,23 @@ impl Node {
     }
 
     /// Tells the origins of these values if they take long to reach a peer.
-    pub(crate) fn report_slow(&mut self, to: NodeId, values: &[ValueIx]) {
-        let Some(Pace(pace)) = self.links.get(&to).and_then(|link| self.present_pace(link)) else {
-            return;
-        };
-        let mut by_origin = BTreeMap::<_, Vec<_>>::new();
-        for id in values.iter().filter_map(|&value| self.id_of(value)) {
-            by_origin.entry(id.origin).or_default().push(id);
+    ///
+    /// The pace counts only the bytes that have `arrived`. A relay shares its bandwidth among its children, so its
+    /// whole frame would take several time-outs to prove it slow.
+    pub(crate) fn report_slow(&mut self, to: NodeId, values: &[ValueIx], arrived: usize) {
+        let pace = self.links.get(&to).and_then(|link| self.present_pace(link, arrived));
+        let Some(Pace(pace)) = pace else { return };
+        let mut reports = BTreeMap::<_, Vec<_>>::new();
+        for &value in values {
+            let Some((id, tree)) = self.id_of(value).zip(self.own_tree(value)) else { continue };
+            // A full uplink can starve the link to one child until that child is a suspect. It waits for the value, too.
+            let starved = tree.children(self.me).filter(|&child| self.watched().is_suspect(child));
+            for to in starved.chain([to]) {
+                reports.entry((id.origin, to)).or_default().push(id);
+            }
         }
-        by_origin.retain(|&origin, _| self.members.is_peer(origin));
-        for (origin, rumors) in by_origin {
+        reports.retain(|&(origin, _), _| self.members.is_peer(origin));
+        for ((origin, to), rumors) in reports {
             self.outbox.notify(origin, Notice::Slow { to, rumors, pace });
         }
     }
@@ -217,11 +227,14 @@ impl Node {
         }
     }
 
-    /// The best pace that a link's oldest frame can still reach, once that frame has taken a whole time-out.
-    fn present_pace(&self, link: &Link) -> Option<Pace> {
+    /// The pace of a link's oldest frame if up to `arrived` of its bytes are there, once it has taken a whole time-out.
+    fn present_pace(&self, link: &Link, arrived: usize) -> Option<Pace> {
         let frame = link.oldest_frame()?;
         let is_late = self.now - frame.sent >= self.config.ack_timeout;
-        is_late.then(|| link.pace_until(self.now, frame.since, frame.bytes))
+        // After a lost datagram, a stream stalls, and would seem far slower than it is. With this minimum, an origin steps in
+        // only after the relay has spent more time on a copy than the origin needs for one.
+        let least = frame.bytes.div_ceil(FASTER_THAN_SENDER as usize);
+        is_late.then(|| link.pace_until(self.now, frame.since, arrived.clamp(least, frame.bytes)))
     }
 
     /// A link's last pace, if its oldest frame will take a whole time-out at that pace.

@@ -76,7 +76,7 @@ impl<'a> OwnTree<'a> {
         self.members.at(place)
     }
 
-    fn children(&self, node: NodeId) -> impl Iterator<Item = NodeId> + use<'_, 'a> {
+    pub(crate) fn children(&self, node: NodeId) -> impl Iterator<Item = NodeId> + use<'_, 'a> {
         let ranks = match self.members.place_of(node) {
             place if place == self.root => 0..1,
             Some(place) if Some(place) != self.origin => {

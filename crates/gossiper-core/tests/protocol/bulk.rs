@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use gossiper_core::{Config, Input, NodeId, Notice, POSTPONED_MAX, Payload, Strategy};
 
-use crate::dialogue::{Dialogue, id, keeping, push_kept, sequences, showing, sign_of_life};
+use crate::dialogue::{
+    ARRIVING, Dialogue, id, keeping, push_kept, sequences, showing, sign_of_life,
+};
 use crate::progress::{BULK, MEGABYTE};
 use crate::support::config;
 use crate::trees::SMALL;
@@ -150,7 +152,7 @@ fn a_node_without_rounds_postpones_nothing() {
 #[test]
 fn a_peer_gets_no_further_large_value_while_the_nodes_own_frame_advances_toward_it() {
     let mut node = holder(Strategy::Hybrid);
-    node.receive_notice(2, Notice::Arriving);
+    node.receive_notice(2, ARRIVING);
     assert_eq!(repaired(&mut node), [1, 3], "no frame is in flight");
     // In the tree of this rumor, node 1 is the parent of node 2.
     node.receive(0, push_kept(&[id(0, 4)], MEGABYTE));
@@ -168,7 +170,7 @@ fn the_nodes_behind_a_relay_hear_a_few_times_per_second_that_their_value_is_comi
     origin.add_kept(1, MEGABYTE);
     let told = [100, 249, 1].map(|ms| {
         origin.wait(ms);
-        origin.receive_notice(2, Notice::Arriving);
+        origin.receive_notice(2, ARRIVING);
         told_of_coming(&mut origin)
     });
     let behind = vec![1, 3, 4, 5, 6, 7, 8];

@@ -41,6 +41,16 @@ fn a_long_packet_to_the_uplink_causes_comparisons_too() {
 }
 
 #[test]
+fn a_node_compares_only_over_links_that_its_own_long_packets_leave_free() {
+    let mut relay = Dialogue::in_star(2, 5, keeping());
+    relay.receive(1, push_kept(&[id(1, 4)], MEGABYTE));
+    assert_eq!(pushed_to(&mut relay), [0, 3, 4]);
+    relay.wait_sending_to(3_000, &[0, 3, 4]);
+    let asked = relay.take_if(|sent| !sent.is_on_link() && sent.frame.asks);
+    assert!(receivers(&asked).iter().filter(|&&to| to == 1).count() >= 8, "{asked:?}");
+}
+
+#[test]
 fn a_long_packet_on_another_link_causes_no_comparison() {
     let mut hub = Dialogue::in_star(0, 4, keeping());
     assert_eq!(times(&comparisons(&mut hub, 1, &[100; 20])), [0_u64; 0]);

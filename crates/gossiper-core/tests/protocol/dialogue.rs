@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use gossiper_core::{
     Acked, Config, Frame, Input, Instant, Message, NodeId, Notice, Output, Payload, Rumor, RumorId,
-    StreamDigest, Zone, Zones,
+    StreamDigest, Unfinished, Zone, Zones,
 };
 
 use crate::support::bench::{Bench, agreeing_answer, framed, payload, rumor};
+
+/// A report that all but the end of a packet has arrived, whatever its size.
+pub(crate) const ARRIVING: Notice = Notice::Arriving { arrived: usize::MAX };
 
 /// A frame that the node has sent. All times of a dialogue are milliseconds since the node's start.
 #[derive(Clone, Debug)]
@@ -148,8 +151,10 @@ impl Dialogue {
 
     /// The host reports that a packet of `len` bytes from a peer has advanced.
     pub(crate) fn report_arriving(&mut self, from: u64, len: usize) {
-        let outputs =
-            self.bench.call(|node, now, outbox| node.on_arriving(now, NodeId(from), len, outbox));
+        let packet = Unfinished { arrived: len / 2, len };
+        let outputs = self
+            .bench
+            .call(|node, now, outbox| node.on_arriving(now, NodeId(from), packet, outbox));
         self.record(outputs);
         self.wait(0);
     }
@@ -165,7 +170,7 @@ impl Dialogue {
     pub(crate) fn wait_sending_to(&mut self, ms: u64, peers: &[u64]) {
         for _ in 0..ms / 100 {
             self.wait(100);
-            peers.iter().for_each(|&peer| self.receive_notice(peer, Notice::Arriving));
+            peers.iter().for_each(|&peer| self.receive_notice(peer, ARRIVING));
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use allocation_counter::measure;
 use gossiper_core::{
     Config, Frame, Input, Instant, Message, Node, NodeId, Notice, Outbox, Output, Payload, RumorId,
-    Shape, Zone, Zones,
+    Shape, Unfinished, Zone, Zones,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -52,7 +52,7 @@ fn notice() -> impl Strategy<Value = Notice> {
     let pace = select(vec![Duration::ZERO, Duration::from_secs(1), Duration::MAX]);
     let rumors = || vec(likely_id(), 0..4);
     prop_oneof![
-        4 => Just(Notice::Arriving),
+        4 => prop_oneof![size(), Just(usize::MAX)].prop_map(|arrived| Notice::Arriving { arrived }),
         1 => Just(Notice::Coming),
         1 => Just(Notice::Waiting),
         2 => (anyone(), rumors(), pace).prop_map(|(to, rumors, pace)| Notice::Slow { to, rumors, pace }),
@@ -93,9 +93,9 @@ impl Host {
         let bench = &mut self.bench;
         let outputs = match call {
             Call::Input(input) => bench.give(input),
-            Call::Arriving(from, len) => {
-                bench.call(|node, now, outbox| node.on_arriving(now, from, len, outbox))
-            }
+            Call::Arriving(from, len) => bench.call(|node, now, outbox| {
+                node.on_arriving(now, from, Unfinished { arrived: len / 2, len }, outbox)
+            }),
             Call::Notice(from, notice) => {
                 bench.call(|node, now, outbox| node.on_notice(now, from, notice, outbox))
             }
@@ -178,8 +178,8 @@ fn a_node_keeps_nothing_about_the_packets_and_notices_of_peers_that_have_left() 
         let (now, peer) = (Instant::START, NodeId(2 + number));
         node.handle(now, Input::PeerUp(peer), outbox);
         node.handle(now, Input::Unreachable(peer), outbox);
-        node.on_arriving(now, peer, MEGABYTE, outbox);
-        node.on_notice(now, peer, Notice::Arriving, outbox);
+        node.on_arriving(now, peer, Unfinished { arrived: 1, len: MEGABYTE }, outbox);
+        node.on_notice(now, peer, Notice::Arriving { arrived: 1 }, outbox);
         node.on_notice(now, peer, Notice::Waiting, outbox);
         node.handle(now, Input::PeerDown(peer), outbox);
     });

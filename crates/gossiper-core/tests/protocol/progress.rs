@@ -1,8 +1,8 @@
 //! While a long packet advances on a link, no acknowledgement is overdue there.
 
-use gossiper_core::{NodeId, Notice, POSTPONED_MAX};
+use gossiper_core::{NodeId, Notice, POSTPONED_MAX, Unfinished};
 
-use crate::dialogue::{Dialogue, Sent, keeping, times};
+use crate::dialogue::{ARRIVING, Dialogue, Sent, keeping, times};
 use crate::trees::SMALL;
 
 /// The smallest packet that counts as bulk data.
@@ -36,7 +36,7 @@ fn a_frozen_neighbor_is_bypassed_as_quickly_while_packets_advance_on_other_links
             hub.wait(100);
             if has_progress {
                 hub.report_arriving(2, MEGABYTE);
-                hub.receive_notice(2, Notice::Arriving);
+                hub.receive_notice(2, ARRIVING);
                 hub.receive_notice(2, Notice::Coming);
             }
         }
@@ -119,14 +119,20 @@ fn the_sender_of_a_long_packet_hears_of_its_progress_even_without_a_link() {
     let mut leaf = Dialogue::in_star(1, 3, keeping());
     leaf.report_arriving(0, SMALL);
     leaf.report_arriving(2, MEGABYTE);
-    assert_eq!(leaf.bench.take_notices(), [(0, Notice::Arriving), (2, Notice::Arriving)]);
+    assert_eq!(
+        leaf.bench.take_notices(),
+        [
+            (0, Notice::Arriving { arrived: SMALL / 2 }),
+            (2, Notice::Arriving { arrived: MEGABYTE / 2 })
+        ]
+    );
 }
 
 #[test]
 fn a_notice_waits_in_the_outbox_like_an_output() {
     let mut leaf = Dialogue::in_star(1, 3, keeping());
     leaf.bench.call(|node, now, outbox| {
-        node.on_arriving(now, NodeId(0), SMALL, outbox);
+        node.on_arriving(now, NodeId(0), Unfinished { arrived: 1, len: SMALL }, outbox);
         assert!(!outbox.is_empty());
         assert_eq!((outbox.drain().count(), outbox.drain_notices().count()), (0, 1));
         assert!(outbox.is_empty());

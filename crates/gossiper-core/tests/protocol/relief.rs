@@ -8,7 +8,7 @@ use std::time::Duration;
 use gossiper_core::{Acked, Frame, Input, NodeId, Notice};
 
 use crate::dialogue::{
-    Dialogue, Sent, acknowledging, id, keeping, push_kept, receivers, sequences, unlinked,
+    ARRIVING, Dialogue, Sent, acknowledging, id, keeping, push_kept, receivers, sequences, unlinked,
 };
 use crate::progress::{BULK, MEGABYTE};
 use crate::trees::{LARGE, SMALL};
@@ -65,7 +65,7 @@ fn reliefs(origin: &mut Dialogue, size: usize) -> Vec<(u64, u64)> {
     let push = origin.take_one();
     for _ in 0..20 {
         origin.wait_in_agreement(100);
-        origin.receive_notice(push.to, Notice::Arriving);
+        origin.receive_notice(push.to, ARRIVING);
         origin.wait_in_agreement(0);
     }
     origin.take_if(Sent::has_rumors).iter().map(|sent| (sent.to, sent.at - push.at)).collect()
@@ -209,11 +209,40 @@ fn a_relay_that_sends_slowly_tells_the_origin_the_pace_after_one_time_out() {
 }
 
 #[test]
+fn the_pace_counts_the_bytes_that_have_arrived_but_at_least_a_third() {
+    for (arrived, pace_ms) in [(900_000, 600), (450_000, 1_200), (300_000, 1_800), (0, 1_800)] {
+        let (mut relay, pushes) = relaying(900_000);
+        relay.acknowledge(&pushes[0]);
+        relay.wait_sending_to(200, &[3]);
+        relay.wait(340);
+        relay.receive_notice(3, Notice::Arriving { arrived });
+        assert_eq!(relief_notices(&mut relay), [(0, slow(3, 1, pace_ms))]);
+    }
+}
+
+#[test]
+fn a_slow_relay_also_names_a_child_that_it_suspects() {
+    let (mut relay, pushes) = relaying(MEGABYTE / 2);
+    relay.give(Input::Unreachable(NodeId(pushes[0].to)));
+    relay.wait_sending_to(700, &[3]);
+    assert_eq!(relief_notices(&mut relay), [(0, slow(1, 1, 1_400)), (0, slow(3, 1, 1_400))]);
+    // The relay sends a suspect no later values, so it names those, too.
+    relay.receive(0, push_kept(&[id(0, 4)], MEGABYTE));
+    relay.wait_sending_to(300, &[1, 3]);
+    let named = relief_notices(&mut relay).into_iter().map(|(_, notice)| match notice {
+        Notice::Slow { to, rumors, .. } => (to.0, rumors),
+        _ => panic!("{notice:?}"),
+    });
+    let both = vec![id(0, 1), id(0, 4)];
+    assert_eq!(Vec::from_iter(named), [(1, both.clone()), (3, both)]);
+}
+
+#[test]
 fn the_pace_leaves_out_the_time_that_the_relays_other_links_have_taken() {
     let mut relay = Dialogue::in_star(2, 5, keeping());
     relay.receive(0, push_kept(&[id(0, 1)], MEGABYTE));
     let pushes = relay.take_if(Sent::has_rumors);
-    [1, 3, 4].into_iter().for_each(|child| relay.receive_notice(child, Notice::Arriving));
+    [1, 3, 4].into_iter().for_each(|child| relay.receive_notice(child, ARRIVING));
     relay.wait_sending_to(600, &[1, 3, 4]);
     let paces = relief_notices(&mut relay).into_iter().map(|(_, notice)| match notice {
         Notice::Slow { pace, .. } => pace.as_millis(),
@@ -272,9 +301,9 @@ fn a_measurement_counts_the_acknowledged_bytes_and_not_the_delay_of_the_answer()
     let acked = acknowledging([&first]).acked.expect("it is an answer");
     let acked = Some(Acked { delay: Duration::from_millis(300), ..acked });
     origin.receive(1, Frame { acked, ..acknowledging([]) });
-    // 40 KiB in 100 ms are a megabyte in 2,441 ms, and an origin must be four times as fast as a relay.
+    // 40 KiB in 100 ms are a megabyte in 2,441 ms, and an origin must be three times as fast as a relay.
     origin.give(Input::PeerUp(NodeId(2)));
-    for (pace_ms, expected) in [(9_765, vec![]), (9_766, vec![(1, served(2, 1))])] {
+    for (pace_ms, expected) in [(7_324, vec![]), (7_325, vec![(1, served(2, 1))])] {
         origin.receive_notice(1, slow(2, 1, pace_ms));
         assert_eq!(relief_notices(&mut origin), expected);
     }
@@ -297,12 +326,12 @@ fn a_report_names_only_large_values_and_at_most_the_64_oldest() {
 }
 
 #[test]
-fn an_origin_serves_the_child_of_a_relay_that_is_more_than_four_times_slower_and_does_so_once() {
+fn an_origin_serves_the_child_of_a_relay_that_is_more_than_three_times_slower_and_does_so_once() {
     let mut origin = measured(&[100, 200, 100]);
-    origin.receive_notice(2, slow(3, 1, 800));
+    origin.receive_notice(2, slow(3, 1, 600));
     origin.expect_silence_for(0);
     for expected in [vec![(2, served(3, 1))], vec![]] {
-        origin.receive_notice(2, slow(3, 1, 801));
+        origin.receive_notice(2, slow(3, 1, 601));
         assert_eq!(relief_notices(&mut origin), expected);
     }
     let sent = origin.take();
@@ -318,7 +347,7 @@ fn an_origin_does_not_step_in_where_its_own_link_cannot_take_the_value_at_once()
         ("a forgotten value", |origin| origin.give(Input::Forget(vec![0]))),
         ("a full link", |origin| {
             origin.add_kept(1, MEGABYTE);
-            origin.receive_notice(3, Notice::Arriving);
+            origin.receive_notice(3, ARRIVING);
         }),
     ];
     for (case, obstacle) in obstacles {

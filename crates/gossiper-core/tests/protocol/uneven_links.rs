@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use gossiper_core::{
     Config, Frame, Input, Instant, NodeId, Notice, Output, PROGRESS_INTERVAL, Payload, RumorId,
+    Unfinished,
 };
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, proptest};
@@ -184,7 +185,12 @@ impl Stream {
                 if self.unreported >= PROGRESS_INTERVAL {
                     self.unreported = Duration::ZERO;
                     outputs.extend(to.call(|node, now, outbox| {
-                        node.on_arriving(now, NodeId(from), len, outbox)
+                        node.on_arriving(
+                            now,
+                            NodeId(from),
+                            Unfinished { arrived: self.arrived, len },
+                            outbox,
+                        )
                     }));
                 }
                 return outputs;

@@ -48,8 +48,8 @@ impl Node {
             Input::Member(event) => self.on_member(event),
             Input::Seeds(seeds) => self.values.on_seeds(cx, seeds),
             Input::Received { from, packet } => self.on_packet(from, packet),
-            Input::Arriving { from, len } => {
-                cx.core.on_arriving(cx.core_now(), from, len, &mut cx.outbox);
+            Input::Arriving { from, packet } => {
+                cx.core.on_arriving(cx.core_now(), from, packet, &mut cx.outbox);
                 self.carry_out([]);
             }
             Input::Unreadable(place) => {

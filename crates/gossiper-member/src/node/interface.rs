@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use gossiper_core::{NodeId, RumorId};
+use gossiper_core::{NodeId, RumorId, Unfinished};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Answer, Audited, Condition, Departure, Seed, Subscribers, Tallies, Waiter};
@@ -71,8 +71,8 @@ pub enum Input {
     Arriving {
         /// The member.
         from: NodeId,
-        /// The size of the whole packet.
-        len: usize,
+        /// How far the packet has come.
+        packet: Unfinished,
     },
     /// The message at this place in the core can't be read from the disk.
     Unreadable(usize),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf as _, Bytes};
 use futures_util::StreamExt as _;
-use gossiper_core::PROGRESS_INTERVAL;
+use gossiper_core::{PROGRESS_INTERVAL, Unfinished};
 use gossiper_member::format::codec::PACKET_MAX;
 use gossiper_member::format::greeting::{GREETING_MAX, Greeting};
 use iroh::endpoint::RecvStream;
@@ -29,8 +29,8 @@ const HEAD: usize = 3;
 pub(super) enum Read {
     /// A packet without its length. Those that arrive together share their memory.
     Packet(Bytes),
-    /// A packet of this size has grown, and is still unfinished [`PROGRESS_INTERVAL`] later.
-    Arriving(usize),
+    /// A packet has grown, and is still unfinished [`PROGRESS_INTERVAL`] later.
+    Arriving(Unfinished),
     End,
 }
 
@@ -105,7 +105,8 @@ impl<R: AsyncRead + Unpin> Packets<R> {
             }
             ready!(timer.as_mut().as_pin_mut().expect("it was just set").poll(cx));
             self.reported = unfinished.len();
-            Poll::Ready(Ok(Read::Arriving(unfinished.get_uint_le(HEAD) as usize)))
+            let len = unfinished.get_uint_le(HEAD) as usize;
+            Poll::Ready(Ok(Read::Arriving(Unfinished { arrived: unfinished.len(), len })))
         })
         .await
     }
@@ -125,13 +126,14 @@ mod tests {
     async fn an_unfinished_packet_is_reported_once_for_each_time_that_it_has_grown() {
         let (mut peer, stream) = duplex(100);
         let mut packets = Packets::new(stream, 5);
-        for part in [&b"\x05\0\0a"[..], b"bc"] {
+        let arriving = |arrived, len| Read::Arriving(Unfinished { arrived, len });
+        for (part, arrived) in [(&b"\x05\0\0a"[..], 1), (b"bc", 3)] {
             peer.write_all(part).await.unwrap();
-            assert_eq!(packets.read().await.unwrap(), Read::Arriving(5));
+            assert_eq!(packets.read().await.unwrap(), arriving(arrived, 5));
             assert!(timeout(2 * PROGRESS_INTERVAL, packets.read()).await.is_err());
         }
         peer.write_all(b"de\0\0\0\x02\0\0f").await.unwrap();
-        for read in [Read::Packet("abcde".into()), Read::Packet("".into()), Read::Arriving(2)] {
+        for read in [Read::Packet("abcde".into()), Read::Packet("".into()), arriving(1, 2)] {
             assert_eq!(packets.read().await.unwrap(), read);
         }
         peer.write_all(b"g\x06\0\0").await.unwrap();

@@ -110,8 +110,8 @@ impl Links {
         loop {
             let bytes = match packets.next(self.0.timeouts.idle).await? {
                 Read::Packet(bytes) => bytes,
-                Read::Arriving(len) => {
-                    let event = (Input::Arriving { from, len }, None);
+                Read::Arriving(packet) => {
+                    let event = (Input::Arriving { from, packet }, None);
                     self.0.events.send(event).await.map_err(io::Error::other)?;
                     continue;
                 }

@@ -536,9 +536,9 @@ impl Process {
         }
         let now = self.uptime;
         let progress = |wire: &mut Wire| Some((wire.peer, wire.take_progress(now)?));
-        while let Some((from, len)) = self.sockets.wires.values_mut().find_map(progress) {
+        while let Some((from, packet)) = self.sockets.wires.values_mut().find_map(progress) {
             if self.node.backlog().takes_packets(self.now.at) {
-                self.pass(node::Input::Arriving { from, len });
+                self.pass(node::Input::Arriving { from, packet });
             }
         }
     }

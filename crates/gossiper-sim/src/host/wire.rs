@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
-use gossiper_core::{Instant, NodeId, PROGRESS_INTERVAL};
+use gossiper_core::{Instant, NodeId, PROGRESS_INTERVAL, Unfinished};
 use gossiper_member::cluster::links::{IDLE_TIMEOUT, KEEP_ALIVE, QUEUE_BYTES_MAX, QUEUE_MAX};
 use gossiper_member::format::codec::{Decoder, Encoder};
 use gossiper_member::format::packet::Packet;
@@ -52,8 +52,8 @@ pub(crate) struct Segment {
     size: usize,
     /// If a packet takes several parts, the last one has all its bytes, which saves copying.
     bytes: Bytes,
-    /// The length of the packet in whose middle it ends.
-    unfinished: Option<usize>,
+    /// The packet in whose middle it ends.
+    unfinished: Option<Unfinished>,
     /// Everything before this has arrived.
     acked: u64,
 }
@@ -94,8 +94,8 @@ pub(super) struct Wire {
     expected: u64,
     early: BTreeMap<u64, Segment>,
     arrived: VecDeque<Bytes>,
-    /// If an unfinished packet has grown since the last report: when the next one is due, and the packet's length.
-    progress: Option<(Instant, usize)>,
+    /// If an unfinished packet has grown since the last report: when the next one is due, and the packet.
+    progress: Option<(Instant, Unfinished)>,
     owes_answer: bool,
     heard_at: Instant,
     said_at: Instant,
@@ -191,15 +191,15 @@ impl Wire {
             self.expected += 1;
             let same_packet = self.progress.filter(|_| bytes.is_empty());
             let report_at = same_packet.map_or(now + PROGRESS_INTERVAL, |(at, _)| at);
-            self.progress = unfinished.map(|len| (report_at, len));
+            self.progress = unfinished.map(|packet| (report_at, packet));
             self.arrived.push_back(bytes);
         }
     }
 
-    /// The length of a packet that has grown [`PROGRESS_INTERVAL`] ago, and is still unfinished.
-    pub(super) fn take_progress(&mut self, now: Instant) -> Option<usize> {
-        let (_, len) = self.progress.take_if(|(at, _)| *at <= now)?;
-        self.is_announced.then_some(len)
+    /// A packet that has grown [`PROGRESS_INTERVAL`] ago, and is still unfinished.
+    pub(super) fn take_progress(&mut self, now: Instant) -> Option<Unfinished> {
+        let (_, packet) = self.progress.take_if(|(at, _)| *at <= now)?;
+        self.is_announced.then_some(packet)
     }
 
     /// The next packet, if the node may have it.
@@ -293,7 +293,10 @@ impl Wire {
             let size = size_max.min(all.len() - start);
             let (number, cut) = (self.next, whole(start + size));
             let bytes = all.slice(whole(start)..cut);
-            let unfinished = (cut < start + size).then(|| (&all[cut..]).get_uint_le(3) as usize);
+            let unfinished = (cut < start + size).then(|| Unfinished {
+                arrived: (start + size - cut).saturating_sub(3),
+                len: (&all[cut..]).get_uint_le(3) as usize,
+            });
             self.unsent.push_back(Segment { number, size, bytes, unfinished, acked: 0 });
             self.next += 1;
         }
@@ -353,7 +356,7 @@ mod tests {
             if let Some((_, segment)) = segments.next_if(|(at, _)| *at == ms) {
                 receiver.receive(segment, at_ms(ms));
             }
-            reports.extend(receiver.take_progress(at_ms(ms)).map(|len| (ms, len)));
+            reports.extend(receiver.take_progress(at_ms(ms)).map(|packet| (ms, packet.len)));
         }
         assert_eq!(reports, [(100, len), (220, len)]);
         assert!(matches!(receiver.next_packet(), Some(Packet::Members(_))));

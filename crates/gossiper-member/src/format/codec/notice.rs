@@ -1,4 +1,4 @@
-//! The core's notices: their kind, and then a peer, a pace in microseconds, and ids, as far as the kind has them.
+//! The core's notices: their kind, and then a peer, an amount in microseconds or bytes, and ids, as far as the kind has them.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const RUMORS: u64 = 4;
 
 pub(super) fn put(out: &mut Vec<u8>, notice: &Notice) {
     match notice {
-        Notice::Arriving => put_numbers(out, NOTICE, [ARRIVING]),
+        Notice::Arriving { arrived } => put_numbers(out, NOTICE, [ARRIVING, 0, *arrived as u64]),
         Notice::Coming => put_numbers(out, NOTICE, [COMING]),
         Notice::Waiting => put_numbers(out, NOTICE, [WAITING]),
         Notice::Slow { to, rumors, pace } => {
@@ -36,8 +36,8 @@ pub(super) fn put(out: &mut Vec<u8>, notice: &Notice) {
 
 /// Returns `None` for a kind that only newer versions know.
 pub(super) fn take(reader: Reader) -> Result<Option<Notice>, Malformed> {
-    let [kind, to, micros] = take_numbers(reader.clone())?;
-    let (to, pace) = (NodeId(to), Duration::from_micros(micros));
+    let [kind, to, amount] = take_numbers(reader.clone())?;
+    let (to, pace) = (NodeId(to), Duration::from_micros(amount));
     let ids = take_each(reader, RUMORS, Ok)?.pop();
     let mut rumors = Vec::new();
     if let Some(mut ids) = ids {
@@ -46,7 +46,7 @@ pub(super) fn take(reader: Reader) -> Result<Option<Notice>, Malformed> {
         }
     }
     Ok(Some(match kind {
-        ARRIVING => Notice::Arriving,
+        ARRIVING => Notice::Arriving { arrived: amount as usize },
         COMING => Notice::Coming,
         WAITING => Notice::Waiting,
         SLOW => Notice::Slow { to, rumors, pace },

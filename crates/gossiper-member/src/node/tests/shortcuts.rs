@@ -166,7 +166,13 @@ fn time_until_fetch(older: &[usize]) -> Duration {
     let mut was_behind = false;
     let time = cluster.run_until(|cluster| {
         for at in [0, 2] {
-            cluster.pass(at, Input::Arriving { from: cluster.number(1), len: 1 << 20 });
+            cluster.pass(
+                at,
+                Input::Arriving {
+                    from: cluster.number(1),
+                    packet: gossiper_core::Unfinished { arrived: 1 << 10, len: 1 << 20 },
+                },
+            );
         }
         was_behind |= cluster.status(2).currency == Currency::CatchingUp;
         fetches.get() > 0
