@@ -14,8 +14,8 @@ use crate::text::cut;
 /// A headline has at most this many characters.
 const HEADLINE_CHARS_MAX: usize = 400;
 
-/// The [fact](Line::fact) about a line whose message breaks the rule.
-pub(crate) const WRONG_MESSAGE: &str = "sends the wrong message";
+/// The [fact](Line::fact) about a line whose message breaks the rule. The mistake itself may be in another line.
+pub(crate) const WRONG_MESSAGE: &str = "the message was sent here";
 
 /// A broken sample or rule, with its evidence.
 #[derive(Clone, Debug, Default, Serialize)]
