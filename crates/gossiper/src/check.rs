@@ -104,6 +104,10 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["task", "filter", "bytes", "samples", "seed", "seeds"])]
     rerun: Option<PathBuf>,
 
+    /// With --rerun, show all that the nodes write to stderr in the saved scenario
+    #[arg(long)]
+    log_stderr: bool,
+
     // `gossiper grade` sets this: the folder for the saved run and the results.
     #[arg(long, hide = true)]
     grade_into: Option<PathBuf>,
@@ -217,7 +221,10 @@ pub(crate) fn run(args: &CheckArgs) -> ExitCode {
 }
 
 fn rerun(args: &CheckArgs, file: &Path) -> Result<u8, Failure> {
-    let saved = Rerun::open(file).map_err(bad)?;
+    let mut saved = Rerun::open(file).map_err(bad)?;
+    if args.log_stderr {
+        saved.log = Some(|line| _ = writeln!(io::stderr().lock(), "{line}"));
+    }
     let command = program::named(args.bin.as_ref(), &args.program, &args.args).map_err(bad)?;
     // A file must not choose a program, and gossiper's own node would only pass.
     let command =
@@ -229,7 +236,8 @@ fn rerun(args: &CheckArgs, file: &Path) -> Result<u8, Failure> {
     let (_strays, progress) = (Strays::adopt(), Progress::start());
     let search = Search {
         timing: timing.unwrap_or_else(|| saved.timing()).in_any_language(),
-        progress: &|text| progress.set(text),
+        // In a terminal, the log would continue the line that shows the progress.
+        progress: &|text| progress.set(if args.log_stderr { "" } else { text }),
         layout: Layout { hides_passes: false, ..layout(args) },
         ..Search::default()
     };
@@ -241,6 +249,11 @@ fn rerun(args: &CheckArgs, file: &Path) -> Result<u8, Failure> {
 }
 
 fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
+    if args.log_stderr {
+        return Err(bad(
+            "--log-stderr shows the log of one saved failure: check without it, and then add it to the command after \"Run it again\"",
+        ));
+    }
     let (paths, words): (Vec<String>, Vec<String>) =
         args.program.iter().cloned().partition(|word| program::is_cases(word));
     let named: Vec<&Path> = args.bin.iter().chain(&words).map(Path::new).collect();

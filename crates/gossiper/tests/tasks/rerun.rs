@@ -1,6 +1,7 @@
 //! The commands below a failure use the student's program, and the rerun has a verdict.
 
 use std::fs;
+use std::process::Command;
 
 use gossiper_lab::recording::Recording;
 use gossiper_lab::testbed::Clock;
@@ -39,6 +40,19 @@ fn a_rerun_fails_until_the_saved_rule_is_kept() {
 
     let (code, text) = run(&rerun);
     assert_eq!((code, failure(&text)), (Some(1), failure(&report)), "{text}");
+
+    // The log is longer than the part that a report keeps.
+    edit(
+        r#"total["direct"] += 1"#,
+        "[print('step', it, file=__import__('sys').stderr) for it in range(1500)]",
+    );
+    let mut logged = Command::new(env!("CARGO_BIN_EXE_gossiper"));
+    let logged = logged.args(&rerun).arg("--log-stderr").current_dir(&folder.0).output().unwrap();
+    let log = String::from_utf8(logged.stderr).unwrap();
+    assert!(log.contains(": step 0\n") && log.contains(": step 1499\n"), "{log}");
+    assert_eq!(logged.status.code(), Some(1));
+    let (code, text) = run(&["check", &program, "--log-stderr"]);
+    assert!(code == Some(254) && text.contains("Run it again"), "{text}");
 
     // A node that crashes never reaches the rule, and hasn't repaired it.
     edit(r#"total["direct"] += 1"#, "__import__('os')._exit(3)");

@@ -17,6 +17,8 @@ const GROWTH: u64 = 3;
 #[derive(Default)]
 pub(super) struct Gauge {
     pub(super) terms: Terms,
+    /// Gets every line of the nodes' stderr, after the name of its node.
+    pub(super) log: Option<fn(&str)>,
     readings: Mutex<Readings>,
 }
 

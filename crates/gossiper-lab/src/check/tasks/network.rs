@@ -295,6 +295,9 @@ impl<'a> Network<'a> {
     }
 
     fn on_stderr(&mut self, node: Node, line: String) {
+        if let Some(log) = self.gauge.log {
+            log(&format!("{node}: {line}"));
+        }
         let at = self.moment();
         self.stderr.entry(node).or_default().push_at(at, line);
     }

@@ -47,6 +47,9 @@ pub struct Rerun {
     /// The ids of the rules that the run wasn't judged by, because earlier runs had broken them.
     broken: Vec<String>,
     pub(super) scenario: Scenario,
+    /// Gets every line that the nodes write to stderr in the saved scenario.
+    #[serde(skip)]
+    pub log: Option<fn(&str)>,
 }
 
 impl Rerun {
@@ -63,6 +66,7 @@ impl Rerun {
             time_limit,
             broken: broken.map(|(id, _)| id).collect(),
             scenario: run.scenario.clone(),
+            log: None,
         }
     }
 
@@ -124,8 +128,9 @@ impl Rerun {
     ) {
         let (rule, seed) = (self.rule(), self.seed);
         let broken = self.broken.iter().filter_map(|id| self.place(id));
-        let gauge =
+        let mut gauge =
             Gauge::new(Terms { broken: broken.fold(0, |all, it| all | (1 << it)), end: None });
+        gauge.log = self.log;
         let progress =
             |what: &str| say(Phase::Confirming, &format!("the saved scenario; waiting for {what}"));
         let run =
