@@ -14,6 +14,7 @@ mod whole;
 
 use std::io::{Write as _, stderr};
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use gossiper_lab::challenge::Challenge;
 use gossiper_lab::load::Workload;
@@ -88,7 +89,7 @@ fn run_once(args: &TestArgs, program: &Program, seed: u64) -> Result<u8, Failure
         say(outcome::RACES);
     }
     if files.blames_machine(&results) {
-        program.recommend_virtual_time(args);
+        program.recommend_virtual_time(args, &interrupted);
     }
     Ok(code)
 }
@@ -119,7 +120,11 @@ impl Program {
     }
 
     /// After a run for which the machine was too slow, names the flag that avoids this, if the program can run with it.
-    fn recommend_virtual_time(&self, args: &TestArgs) {
+    fn recommend_virtual_time(&self, args: &TestArgs, interrupted: &AtomicBool) {
+        // The results are saved, and a rehearsal may take long. With this flag set, the next Ctrl-C ends the process.
+        if interrupted.swap(true, Ordering::Relaxed) {
+            return;
+        }
         let program = testbed::Program::new(self.command.clone()).with_supervisor(true);
         let is_own = args.bin.is_none() && args.program.is_empty();
         // A refused program may leave processes behind.

@@ -58,3 +58,12 @@ fn an_idle_node_gets_fewer_probes_and_the_same_figures() {
     let slowest = [idle, polled].map(|run| run.results()["propagation_ms"]["1"].as_f64().unwrap());
     assert!((slowest[0] - slowest[1]).abs() < 1.0, "{slowest:?}");
 }
+
+#[test]
+fn a_virtual_run_ends_although_its_node_keeps_polling() {
+    // At this pace, the 0.2 s that a node has to exit would take hours.
+    let polling = "import time\nwhile True:\n    time.sleep(1e-6)\n    sum(range(2_000_000))\n";
+    let flags = "--virtual --nodes 1 --time-limit 2 --quiet 1";
+    let Some(run) = start(&format!("{HYBRID}{polling}"), flags) else { return };
+    run.finish().expect_valid();
+}

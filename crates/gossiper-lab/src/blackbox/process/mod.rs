@@ -101,7 +101,7 @@ pub fn play_program(
     let mut driver =
         Driver { config, observer, host, run, lateness: Lateness::default(), failure: None };
     driver.play(is_interrupted)?;
-    let last_lines = driver.stop();
+    let last_lines = driver.stop(is_interrupted);
     let Driver { run, lateness, failure, .. } = driver;
     Ok(Hosted { run, lateness_ms: lateness.into_sorted_ms(), last_lines, failure })
 }
@@ -139,8 +139,9 @@ impl Driver<'_> {
             }
             let until = self.run.next_event().map_or(next_tick, |next| next.min(next_tick));
             due = due.max(until);
-            self.host
-                .wait_with(until, &mut |node, now, timer| self.run.forecast(node, now, timer))?;
+            self.host.wait_unless(is_interrupted, until, &mut |node, now, timer| {
+                self.run.forecast(node, now, timer)
+            })?;
             self.take_output();
         }
         watch.on_round(due, self.host.now(), &self.host, &mut self.run);
@@ -203,7 +204,9 @@ impl Driver<'_> {
                 }
                 Output::Stderr(line) => {
                     self.run.on_stderr(place, &line);
-                    self.report_stderr(place, &line);
+                    if self.config.reports_stderr {
+                        (self.observer)(Report::Stderr(&self.run.config().nodes[place], &line));
+                    }
                 }
                 Output::Clogged(cause) => {
                     let cause = format!("{} {cause}", self.run.config().nodes[place]);
@@ -216,15 +219,9 @@ impl Driver<'_> {
         }
     }
 
-    fn report_stderr(&mut self, place: usize, line: &str) {
-        if self.config.reports_stderr {
-            (self.observer)(Report::Stderr(&self.run.config().nodes[place], line));
-        }
-    }
-
     /// Ends all nodes: first by closing their stdin, then by killing them. Returns their last lines
     /// of stderr from before that, because only these can explain what happened in the run.
-    fn stop(&mut self) -> Vec<String> {
+    fn stop(&mut self, is_interrupted: &AtomicBool) -> Vec<String> {
         let places = 0..self.run.config().nodes.len();
         let of = |place| {
             if self.host.is_up(place) { self.host.last_lines(place) } else { String::new() }
@@ -234,22 +231,12 @@ impl Driver<'_> {
         if let Some(blamed) = self.run.blamed().filter(|&place| self.host.is_up(place)) {
             self.run.on_last_lines(&last_lines[blamed]);
         }
-        for place in places.clone() {
-            self.host.pause(place, false);
-            self.host.close_stdin(place);
-        }
-        let deadline = self.host.now() + EXIT_GRACE;
-        while places.clone().any(|place| self.host.is_up(place)) {
-            // The run is over, so not even an escape matters.
-            if self.host.now() >= deadline || self.host.wait(deadline).is_err() {
-                places.clone().for_each(|place| self.host.kill(place));
+        places.clone().for_each(|place| self.host.pause(place, false));
+        self.host.await_exit(places, EXIT_GRACE, is_interrupted, |place, line| {
+            if self.config.reports_stderr {
+                (self.observer)(Report::Stderr(&self.run.config().nodes[place], &line));
             }
-            while let Some((place, output)) = self.host.take() {
-                if let Output::Stderr(line) = output {
-                    self.report_stderr(place, &line);
-                }
-            }
-        }
+        });
         last_lines
     }
 }

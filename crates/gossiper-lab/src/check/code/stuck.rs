@@ -4,14 +4,15 @@
 //! thread would blame it for a message that the program simply doesn't send. So a thread counts as stuck only if
 //! it has left the place where it usually waits. A suspended task has no stack, and is never shown.
 
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use super::sources::{self, Sources};
 use crate::check::stderr::Stderr;
 use crate::diagnostic::text::height;
 use crate::diagnostic::{Diagnostic, Excerpt};
+use crate::testbed::Host;
 use crate::testbed::stacks::{Awaits, Habit, Stack, Stacks};
-use crate::testbed::{Host, Output};
 use crate::traceback::rust::Frame;
 
 /// A shorter wait may end by itself, for example because the holder of a lock sleeps.
@@ -183,12 +184,8 @@ pub(in crate::check) fn finish_shutdown<T: Default>(
 ) {
     let mut waiters = stacks.stacks.iter().filter_map(Waiter::of);
     if waiters.any(|waiter| waiter.stack.is_main && waiter.object == Object::Shutdown) {
-        host.close_stdin(place);
-        // The verdict stands, even if a node now leaves virtual time.
-        _ = host.run_for(SHUTDOWN_TIME, |of, output| match output {
-            Output::Stderr(line) if of == place => stderr.push_at(T::default(), line),
-            _ => {}
-        });
+        let keep = |_, line| stderr.push_at(T::default(), line);
+        host.await_exit(place..place + 1, SHUTDOWN_TIME, &AtomicBool::new(false), keep);
         stderr.on_ended(host, place);
     }
 }

@@ -8,6 +8,7 @@
 //! the host's clock gets there. If its turn has a later start, the host doesn't even wait for the first line.
 
 use std::mem::take;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant as WallClock, SystemTime};
 
@@ -115,20 +116,25 @@ impl Host {
     }
 
     /// Moves a virtual clock to the next turn, or to `until`.
-    pub(super) fn jump(&mut self, until: Instant, forecast: Forecaster<'_>) -> Result<(), Error> {
+    pub(super) fn jump(
+        &mut self,
+        until: Instant,
+        forecast: Forecaster<'_>,
+        stop: &AtomicBool,
+    ) -> Result<(), Error> {
         // A turn at `until` waits for the next call, so that it gets the owner's lines of that moment.
         let due = self.next_turn().filter(|&due| due < until || due <= self.virtual_now);
         self.virtual_now = self.virtual_now.max(due.unwrap_or(until));
-        due.map_or(Ok(()), |_| self.play_turns(forecast))
+        due.map_or(Ok(()), |_| self.play_turns(forecast, stop))
     }
 
     /// Sleeps until the next turn under a paced clock, or until `until`.
-    pub(super) fn keep_pace(&mut self, until: Instant) -> Result<(), Error> {
+    pub(super) fn keep_pace(&mut self, until: Instant, stop: &AtomicBool) -> Result<(), Error> {
         self.follow_real_time();
         let due = self.next_turn().filter(|&due| !self.is_frozen || due <= self.virtual_now);
         thread::sleep(due.map_or(until, |due| until.min(due + self.lag)) - self.now());
         self.follow_real_time();
-        self.play_turns(&mut |_, _, _| None)
+        self.play_turns(&mut |_, _, _| None, stop)
     }
 
     fn follow_real_time(&mut self) {
@@ -144,7 +150,7 @@ impl Host {
     }
 
     /// Plays the turns that are due, and passes on the output of this moment.
-    fn play_turns(&mut self, forecast: Forecaster<'_>) -> Result<(), Error> {
+    fn play_turns(&mut self, forecast: Forecaster<'_>, stop: &AtomicBool) -> Result<(), Error> {
         let (now, mut due, mut turns) = (self.virtual_now, Vec::new(), Vec::new());
         for (place, slot) in self.slots.iter_mut().enumerate() {
             let Some(Node { turns: Some(state), stdin, .. }) = &mut slot.node else { continue };
@@ -174,7 +180,7 @@ impl Host {
             }
             due.push(place);
         }
-        self.await_turns(&mut turns)?;
+        self.await_turns(&mut turns, stop)?;
         for turn in turns.into_iter().filter(|turn| !turn.is_over) {
             let place = turn.place;
             self.slots[place].turn = Some(turn);
@@ -204,9 +210,9 @@ impl Host {
         }
     }
 
-    fn await_turns(&mut self, turns: &mut [Turn]) -> Result<(), Error> {
+    fn await_turns(&mut self, turns: &mut [Turn], stop: &AtomicBool) -> Result<(), Error> {
         let mut last_look = WallClock::now();
-        while turns.iter().any(|turn| !turn.is_enough) {
+        while turns.iter().any(|turn| !turn.is_enough) && !stop.load(Ordering::Relaxed) {
             let ready = self.poller.wait(SWEEP_INTERVAL).map_err(system("wait for pipes"))?;
             let ready: Vec<usize> = ready.map(|(place, _)| place).collect();
             let is_look = last_look.elapsed() >= WATCH_INTERVAL;

@@ -4,8 +4,10 @@ mod lockstep;
 mod real;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant as WallClock};
 
 use gossiper_core::Instant;
@@ -20,6 +22,8 @@ use super::{Clock, Error, Forecast, HostError, Program, system};
 const WAITING_BYTES_MAX: usize = 256 << 20;
 /// This many reads empty any pipe, because Linux limits pipes to 1 MiB.
 const DRAIN_READS_MAX: usize = (1 << 20) / READ_BYTES_MAX + 1;
+/// The real time that nodes get to exit. A node that keeps polling its closed stdin hardly moves a virtual clock.
+const EXIT_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// See [`Host::wait_with`].
 type Forecaster<'a> = &'a mut dyn FnMut(usize, Instant, Instant) -> Option<Forecast>;
@@ -292,12 +296,22 @@ impl Host {
     ///
     /// As for [`Self::wait`].
     pub fn wait_with(&mut self, until: Instant, forecast: Forecaster<'_>) -> Result<(), Error> {
+        self.wait_unless(&AtomicBool::new(false), until, forecast)
+    }
+
+    /// Like [`Self::wait_with`], but an interrupt also ends a long turn in virtual time. The nodes are of no use afterwards.
+    pub(crate) fn wait_unless(
+        &mut self,
+        is_interrupted: &AtomicBool,
+        until: Instant,
+        forecast: Forecaster<'_>,
+    ) -> Result<(), Error> {
         self.flush();
         let until = if self.outputs.is_empty() { until } else { self.now() };
         match self.program.clock() {
             Clock::Real => Ok(self.wait_for_pipes(until)?),
-            Clock::Virtual => self.jump(until, forecast),
-            Clock::Paced => self.keep_pace(until),
+            Clock::Virtual => self.jump(until, forecast, is_interrupted),
+            Clock::Paced => self.keep_pace(until, is_interrupted),
         }
     }
 
@@ -313,6 +327,34 @@ impl Host {
             self.outputs.drain(..).for_each(|(place, output)| on_output(place, output));
         }
         Ok(())
+    }
+
+    /// Closes the stdin of these nodes, and kills those that are still up after `grace` on their clock. In virtual time, an
+    /// interrupt kills them at once. Passes on their stderr. The run must be over, because not even an escape matters here.
+    pub(crate) fn await_exit(
+        &mut self,
+        places: Range<usize>,
+        grace: Duration,
+        is_interrupted: &AtomicBool,
+        mut on_stderr: impl FnMut(usize, String),
+    ) {
+        places.clone().for_each(|place| self.close_stdin(place));
+        let (deadline, started) = (self.now() + grace, WallClock::now());
+        while places.clone().any(|place| self.is_up(place)) {
+            let is_real = self.program.clock() == Clock::Real;
+            if self.now() >= deadline
+                || started.elapsed() >= EXIT_TIME_MAX
+                || !is_real && is_interrupted.load(Ordering::Relaxed)
+                || self.wait_unless(is_interrupted, deadline, &mut |_, _, _| None).is_err()
+            {
+                places.clone().for_each(|place| self.kill(place));
+            }
+            for (place, output) in self.outputs.drain(..) {
+                if let (Output::Stderr(line), true) = (output, places.contains(&place)) {
+                    on_stderr(place, line);
+                }
+            }
+        }
     }
 
     /// The oldest output that hasn't been taken, with the index of its node.

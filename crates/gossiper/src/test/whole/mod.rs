@@ -95,11 +95,8 @@ pub(super) fn run(args: &TestArgs, program: &Program, seed: u64) -> Result<u8, F
     }
     say(&table.text(program.may_hide_races(args)));
     let is_slow = |it: &Finding| table.runs[it.run].files.blames_machine(&it.results);
-    if failure.is_none()
-        && table.findings.iter().any(is_slow)
-        && !interrupted.load(Ordering::Relaxed)
-    {
-        program.recommend_virtual_time(args);
+    if failure.is_none() && table.findings.iter().any(is_slow) {
+        program.recommend_virtual_time(args, interrupted);
     }
     let otherwise = if table.is_passed() { 0 } else { exit::UNDECIDED };
     Ok(failure.map_or(otherwise, |it| session::exit_code(&it.results)))
