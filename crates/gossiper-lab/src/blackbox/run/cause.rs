@@ -107,12 +107,12 @@ impl Run {
         spreads.iter().any(|spread| spread.is_acknowledged) && self.journal.servers.messages > most
     }
 
-    /// Whether the silent nodes don't hang, but are busy with a flood: each has answered its peers more often during its
-    /// silence than a flood over all links would ask of it. A node that hangs may still send on a timer, but answers no request.
+    /// Whether the silent nodes don't hang, but are busy with a flood: each has had more requests from its peers than a flood
+    /// over all links would bring. The retries to a node that hangs don't count, because they follow its silence and get no answer.
     pub(super) fn is_storm(&self, evidence: &Evidence<'_>) -> bool {
         let needed = (evidence.spreads.len() * self.config.nodes.len()) as u64;
         !evidence.hanging.is_empty()
-            && evidence.hanging.iter().all(|node| node.peer_answers > needed)
+            && evidence.hanging.iter().all(|node| node.load > needed)
             && self.is_flooded(evidence.spreads)
     }
 
@@ -121,8 +121,8 @@ impl Run {
         let names: Vec<&str> = nodes.clone().map(|it| &*self.config.nodes[it.node]).collect();
         let since = nodes.map(|it| self.since_start(it.since)).max().unwrap_or_default();
         format!(
-            "Your nodes flood the network: {} messages for {} values. From {:.1} s on, {} kept answering \
-             peers, but left clients without an answer.",
+            "Your nodes flood the network: {} messages for {} values. From {:.1} s on, {} left clients without \
+             an answer.",
             self.journal.servers.messages,
             evidence.spreads.len(),
             since.0 as f64 / 1e9,

@@ -22,6 +22,8 @@ struct Silence {
     /// The answers that it has given its peers while a client waited, since it last answered a client, and when it gave the last one.
     peer_answers: u64,
     last_peer_answer: Instant,
+    /// The requests that it had got from its peers when `any` began.
+    earlier_requests: u64,
     /// Whether it has answered a broadcast before an older `read`, which a mere backlog doesn't explain.
     has_skipped_read: bool,
 }
@@ -34,14 +36,16 @@ pub(super) struct Hanging {
     pub(super) only: Option<&'static str>,
     /// When it got the first request that it didn't answer.
     pub(super) since: Instant,
-    /// The answers that it gave its peers instead; 0 unless it went on with that until the end.
-    pub(super) peer_answers: u64,
+    /// The peers' requests that may have kept it busy: those before its silence, or those that it kept answering instead.
+    pub(super) load: u64,
 }
 
 /// The silence of each node.
 #[derive(Debug)]
 pub(super) struct Silences {
     nodes: Vec<Silence>,
+    /// The requests that each node has got from its peers.
+    peer_requests: Vec<u64>,
     /// When the first of the active faults started.
     faulty_since: Option<Instant>,
     /// When the last fault ended.
@@ -50,8 +54,8 @@ pub(super) struct Silences {
 
 impl Silences {
     pub(super) fn new(nodes: usize) -> Self {
-        let nodes = vec![Silence::default(); nodes];
-        Self { nodes, faulty_since: None, healed_at: Instant::START }
+        let (nodes, peer_requests) = (vec![Silence::default(); nodes], vec![0; nodes]);
+        Self { nodes, peer_requests, faulty_since: None, healed_at: Instant::START }
     }
 
     fn of(&mut self, node: usize, is_broadcast: bool) -> &mut Option<Instant> {
@@ -62,7 +66,14 @@ impl Silences {
     /// A node has got a client's request.
     pub(super) fn on_request(&mut self, node: usize, is_broadcast: bool, at: Instant) {
         self.of(node, is_broadcast).get_or_insert(at);
-        self.nodes[node].any.get_or_insert(at);
+        let silence = &mut self.nodes[node];
+        if silence.any.is_none() {
+            (silence.any, silence.earlier_requests) = (Some(at), self.peer_requests[node]);
+        }
+    }
+
+    pub(super) fn on_peer_request(&mut self, node: usize) {
+        self.peer_requests[node] += 1;
     }
 
     /// A node has answered a request in time.
@@ -80,9 +91,10 @@ impl Silences {
         silence.last_peer_answer = now;
     }
 
-    /// Since when a node has left a request unanswered that isn't a broadcast, and so needs no peer.
-    pub(super) fn unanswered_read(&self, node: usize) -> Option<Instant> {
-        self.nodes[node].other
+    /// Since when a node has left a request unanswered that isn't a broadcast, and the peers' requests during its silence.
+    pub(super) fn unanswered_read(&self, node: usize) -> Option<(Instant, u64)> {
+        let silence = &self.nodes[node];
+        Some((silence.other?, self.peer_requests[node] - silence.earlier_requests))
     }
 
     /// A node has sent a client anything else, or a fault has hit it.
@@ -142,14 +154,9 @@ impl Silence {
             (Some(_), _, _) => (Some("broadcast"), first),
             _ => (Some("read"), first),
         };
-        let is_busy = only != Some("broadcast")
-            && !self.has_skipped_read
-            && end <= self.last_peer_answer + CLIENT_TIMEOUT;
-        Some(Hanging {
-            node,
-            only,
-            since,
-            peer_answers: if is_busy { self.peer_answers } else { 0 },
-        })
+        let may_be_busy = only != Some("broadcast") && !self.has_skipped_read;
+        let is_answering = end <= self.last_peer_answer + CLIENT_TIMEOUT;
+        let load = self.earlier_requests.max(if is_answering { self.peer_answers } else { 0 });
+        Some(Hanging { node, only, since, load: if may_be_busy { load } else { 0 } })
     }
 }

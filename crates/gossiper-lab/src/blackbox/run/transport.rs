@@ -158,7 +158,7 @@ impl Run {
         if envelope.is_copy {
             return;
         }
-        self.watch_for_circling(&passage, message.kind);
+        self.watch_for_circling(&passage, message);
         self.counted_bytes += message.body.len();
         if self.counted_bytes > COUNTED_BYTES_MAX {
             self.machine.sends.is_partial = true;
@@ -203,6 +203,9 @@ impl Run {
                     reading,
                     !reading.is_reply,
                 );
+                if !reading.is_reply {
+                    self.silences.on_peer_request(node);
+                }
                 self.probes.on_handed(node, at, &reading.values);
                 self.propagation.delivered(node as u32, self.values_at_stake(message));
             }

@@ -1,4 +1,4 @@
-//! The time after the final reads, in which nodes keep running only for a trial.
+//! The time after the final reads, in which nodes keep running only for trials.
 //!
 //! The run's own clock stands still, and its records are closed. Messages between nodes still travel, but nothing counts
 //! them. Whatever else a node does is ignored, even a crash, because the trial may have caused it. So an epilogue changes
@@ -6,10 +6,7 @@
 
 use gossiper_core::Instant;
 
-use super::trial::SILENCE_MAX;
-use super::{State, TRIALS_MAX};
 use crate::network::{Address, Envelope};
-use crate::run::flow::Passage;
 use crate::run::message::Message;
 use crate::run::phases::LAST_PHASE_MAX;
 use crate::run::{Order, Phase, Run};
@@ -28,42 +25,40 @@ impl Run {
         let Some(last_reads) = self.phases.last_reads.filter(|_| self.cut.is_none()) else {
             return;
         };
-        self.circling.trials = 0;
+        let remembered = self.circling.suspects.remembered.values();
+        let suspects: Vec<_> = remembered.map(|(_, suspect)| suspect.clone()).collect();
         let epilogue = Epilogue { now: self.now, deadline: last_reads + LAST_PHASE_MAX };
-        if self.end_of(&epilogue) <= self.now {
+        if suspects.is_empty() || epilogue.deadline <= self.now {
             return;
         }
         for Envelope { from, to, payload, .. } in self.close_journal() {
             self.send_unrecorded(self.now, from, to, payload);
         }
         (self.epilogue, self.phase) = (Some(epilogue), Phase::Final);
+        self.begin_trials(suspects);
     }
 
-    /// When the epilogue ends, unless a message arrives before.
+    /// When the epilogue ends, unless a node forwards a burst before.
     fn end_of(&self, epilogue: &Epilogue) -> Instant {
-        match (&self.circling.state, self.circling.suspected_at) {
-            (State::Trying(_), _) => epilogue.deadline,
-            (State::Watching, Some(at)) if self.circling.trials < TRIALS_MAX => {
-                epilogue.deadline.min(at + SILENCE_MAX)
-            }
-            _ => epilogue.now,
-        }
+        self.circling.next_due().map_or(epilogue.now, |due| due.min(epilogue.deadline))
     }
 
     /// The next event of the epilogue; `None` outside of it.
     pub(in crate::blackbox::run) fn next_in_epilogue(&self) -> Option<Instant> {
         let epilogue = self.epilogue.as_ref().filter(|_| self.phase != Phase::Over)?;
-        let next = [self.wire.next_event(), self.circling.next_due()].into_iter().flatten();
-        Some(next.fold(self.end_of(epilogue), Instant::min).max(epilogue.now))
+        Some(
+            self.wire
+                .next_event()
+                .into_iter()
+                .fold(self.end_of(epilogue), Instant::min)
+                .max(epilogue.now),
+        )
     }
 
     /// Lets everything happen that is due in the epilogue until `now`.
     pub(in crate::blackbox::run) fn advance_epilogue(&mut self, now: Instant) {
         while let Some(at) = self.next_in_epilogue().filter(|&at| at <= now) {
             self.set_epilogue_time(at);
-            if self.circling.next_due().is_some_and(|due| due <= at) {
-                self.on_trial_due();
-            }
             let mut events = Vec::new();
             self.wire.advance(at, &mut events);
             for event in events {
@@ -119,7 +114,7 @@ impl Run {
         if transition == Transition::Dropped(Cause::Overflow) {
             return self.end_epilogue();
         }
-        let Envelope { id, from: sender, to, sent, payload: message, .. } = envelope;
+        let Envelope { id, from: sender, to, payload: message, .. } = envelope;
         let (Address::Node(from), Address::Node(to), Transition::Delivered) =
             (sender, to, transition)
         else {
@@ -128,9 +123,6 @@ impl Run {
         let line = self.line(id, sender, to, &message);
         self.orders.push(Order::Write { node: to, due: None, line });
         let reading = &message.reading;
-        let (is_reply, values) = (reading.is_reply, &*reading.values);
-        self.dialect.on_delivered(at - Instant::START, (from, to), reading, !is_reply);
-        let passage = Passage { from, to, sent, arrived: Some(at), is_reply, values, record: None };
-        self.watch_for_circling(&passage, message.kind);
+        self.dialect.on_delivered(at - Instant::START, (from, to), reading, !reading.is_reply);
     }
 }

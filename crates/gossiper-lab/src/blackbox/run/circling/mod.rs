@@ -1,15 +1,16 @@
 //! Finds out whether values circle: nodes forward every copy, so that no value ever comes to rest.
 //!
 //! Counting messages can't tell this from nodes that repeat their values on a timer, which is sound. So a link that carries
-//! the same few messages again and again only makes its sender one of the `suspects`. A `trial` decides, by holding
-//! messages back.
+//! the same few messages again and again only makes its receiver one of the `suspects`. A `trial` decides, by giving that
+//! node extra copies.
 //!
-//! That stalls nodes which wait for their answers, and **a diagnosis must not change a verdict.** So the trial takes place
-//! in the `epilogue`, after the final reads, where nothing is measured any more.
+//! **A diagnosis must not change a verdict.** So trials take place in the `epilogue`, after the final reads, where nothing is
+//! measured any more.
 //!
 //! Only copies that multiply or race can't wait so long, because their backlog would outlast any trial. They get an **early** trial
-//! as soon as they surge, pile up in the network, or keep a node from answering. If an early trial finds no circling, the
-//! recovery starts again, the results say that the figures may be distorted, and a challenge's limits allow for that.
+//! as soon as they surge, pile up in the network, or keep a node from answering. A burst would vanish among so many copies, so the
+//! network first holds them back until the suspect is silent. If an early trial finds no circling, the recovery starts again, the
+//! results say that the figures may be distorted, and a challenge's limits allow for that.
 
 mod epilogue;
 mod suspects;
@@ -21,30 +22,40 @@ use std::time::Duration;
 use gossiper_core::Instant;
 
 pub(super) use self::epilogue::Epilogue;
-use self::suspects::{Content, Link, SURGE, Suspects, Suspicion};
-use self::trial::{Finding, Trial};
+use self::suspects::{Content, Link, SURGE, Suspect, Suspects};
+use self::trial::{BURST_MIN, Trial, answers_extra_copy, extra_copy};
 use super::flow::Passage;
-use super::message::{Kind, Message};
+use super::message::Message;
 use super::{Cut, Phase, Run};
 use crate::network::Address;
 use crate::propagation::Spread;
 
-/// A node has a backlog if it has left a `read` unanswered for this long. The backlog more than doubles until the trial
-/// takes effect, and must then stay below the 3 s that a trial allows for.
+/// A node has a backlog if it has left a `read` unanswered for this long, and has got a burst of requests meanwhile.
 const BACKLOG_MIN: Duration = Duration::from_millis(500);
+/// The backlog more than doubles until the copies are held. A node that still sends this long after its last copy has a timer.
+const BACKLOG_MAX: Duration = Duration::from_secs(3);
+/// A suspect is silent after this time.
+const SILENCE: Duration = Duration::from_secs(1);
 /// Copies that don't multiply still add up to millions of messages if their circle is fast. So a content that has returned
 /// as often as in a surge, and within this many hops each time, gets an early trial. Timers are rarely so fast.
 const CIRCLE_HOPS_MAX: f64 = 6.0;
-/// The most early trials, and the most trials in the epilogue.
+/// The most early trials.
 const TRIALS_MAX: u32 = 3;
-/// The most messages that are held. With more, the nodes are cleared.
+/// The most messages that are held. With more, the early trial ends.
 const HELD_MAX: usize = 1 << 18;
 
 #[derive(Debug, Default)]
 enum State {
     #[default]
     Watching,
-    Trying(Trial),
+    /// An early trial waits for silence. The suspect last got the content at `received`, and last got or sent it at `active`.
+    Holding {
+        suspect: Suspect,
+        received: Instant,
+        active: Instant,
+    },
+    Trying(Vec<Trial>),
+    /// An early trial has found a timer, so no further early trial follows.
     Cleared,
     Circling,
 }
@@ -54,18 +65,16 @@ enum State {
 pub(super) struct Circling {
     state: State,
     suspects: Suspects,
-    /// When a link last carried a content that could be tried.
-    suspected_at: Option<Instant>,
-    /// The early trials so far, or those of the epilogue.
+    /// The early trials so far.
     trials: u32,
-    held: Vec<(Link, Option<Content>, Message)>,
+    held: Vec<(Link, Message)>,
     /// From the first message that an early trial has held to the last release.
     disturbed: Option<Range<Instant>>,
 }
 
 impl Circling {
     pub(super) fn is_trying(&self) -> bool {
-        matches!(self.state, State::Trying(_))
+        matches!(self.state, State::Holding { .. } | State::Trying(_))
     }
 
     /// Whether a trial has shown that values circle.
@@ -75,8 +84,13 @@ impl Circling {
 
     /// When the current stage of a trial ends, unless the suspect does something.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        let State::Trying(trial) = &self.state else { return None };
-        Some(trial.next_due())
+        match &self.state {
+            State::Holding { active, .. } => Some(*active + SILENCE),
+            State::Trying(trials) => {
+                Some(trials.iter().map(Trial::deadline).fold(Instant::START, Instant::max))
+            }
+            State::Watching | State::Cleared | State::Circling => None,
+        }
     }
 
     /// When the recovery counts as started, if its phase has started at `quiet`. `None` during a trial.
@@ -87,121 +101,153 @@ impl Circling {
 }
 
 impl Run {
-    /// Watches a message between nodes whose fate is known, and starts a trial if one is due.
-    pub(super) fn watch_for_circling(&mut self, passage: &Passage<'_>, kind: Kind) {
-        let content = Content::of(kind, passage.is_reply, passage.values);
-        let finding = match &mut self.circling.state {
-            State::Cleared | State::Circling => return,
-            State::Trying(trial) => trial.on_passage(passage, content),
-            State::Watching => None,
-        };
-        if let Some(finding) = finding {
-            self.end_trial(finding);
-        }
-        let (Some(content), Some(at)) = (content, passage.arrived) else { return };
-        let link = (passage.from, passage.to);
-        let suspicion = self.circling.suspects.on_delivery(link, content, passage.sent, at);
-        let latency = self.config.mean_latency(1.0, 0.0);
-        let trial = suspicion.and_then(|it| Trial::new(it, passage.values[0], at, latency));
-        let Some(trial) = trial else { return };
-        self.circling.suspected_at = Some(at);
-        let has_room =
-            matches!(self.circling.state, State::Watching) && self.circling.trials < TRIALS_MAX;
-        if has_room && (self.epilogue.is_some() || self.is_urgent(&trial)) {
-            self.circling.trials += 1;
-            self.circling.state = State::Trying(trial);
+    /// Watches a message between nodes whose fate is known, and starts an early trial if one is due.
+    pub(super) fn watch_for_circling(&mut self, passage: &Passage<'_>, message: &Message) {
+        let (link, Some(at)) = ((passage.from, passage.to), passage.arrived) else { return };
+        let found = self.circling.suspects.on_delivery(link, message, passage.sent, at);
+        match &mut self.circling.state {
+            State::Holding { suspect, received, active }
+                if link.1 == suspect.link.1 && Content::of(message) == Some(suspect.content) =>
+            {
+                (*received, *active) = (at, at);
+            }
+            State::Watching if self.circling.trials < TRIALS_MAX => {
+                if let Some(suspect) = found.filter(|suspect| self.is_urgent(suspect)) {
+                    self.circling.trials += 1;
+                    self.circling.state = State::Holding { suspect, received: at, active: at };
+                }
+            }
+            _ => {}
         }
     }
 
     /// Whether there are so many copies that the trial can't wait for the epilogue.
-    fn is_urgent(&self, trial: &Trial) -> bool {
-        let Suspicion { deliveries, interval, is_surge, is_piled, .. } = trial.suspicion;
+    fn is_urgent(&self, suspect: &Suspect) -> bool {
+        let Suspect { link: (_, node), deliveries, interval, is_surge, is_piled, .. } = *suspect;
         let is_fast =
             deliveries >= SURGE && interval <= self.config.mean_latency(CIRCLE_HOPS_MAX, 0.0);
-        let read = self.silences.unanswered_read(trial.suspect());
-        let has_backlog = read.is_some_and(|since| since + BACKLOG_MIN <= self.now);
+        let has_backlog = self.silences.unanswered_read(node).is_some_and(|(since, requests)| {
+            since + BACKLOG_MIN <= self.now && requests >= BURST_MIN.into()
+        });
+        // A node that was killed may need what it had before.
         matches!(self.phase, Phase::Main | Phase::Drain | Phase::Quiet)
-            && !self.needs_copies(trial.suspect())
+            && self.kills[node] == 0
             && (is_surge || is_fast || is_piled || has_backlog)
     }
 
-    /// Whether a node was killed, and so may need what it had before.
-    fn needs_copies(&self, node: usize) -> bool {
-        self.kills[node] > 0 && self.epilogue.is_none()
-    }
-
-    /// Sends a message between nodes, unless a trial holds it back.
+    /// Sends a message between nodes, unless a trial holds it back, or it answers an extra copy.
     pub(super) fn send_or_hold(&mut self, link: Link, message: Message) {
-        let needs_copies = self.needs_copies(link.1);
+        if (self.circling.trials > 0 || self.epilogue.is_some()) && answers_extra_copy(&message) {
+            return;
+        } else if !self.circling.is_trying() {
+            return self.pass(link, message);
+        }
+        let is_held = self.is_held(link, &message);
+        if !is_held {
+            self.pass(link, message.clone());
+        } else if self.epilogue.is_none() {
+            self.circling.held.push((link, message.clone()));
+            self.circling.disturbed.get_or_insert(self.now..self.now);
+        }
         let now = self.trial_time();
-        let Circling { state, suspects, held, disturbed, .. } = &mut self.circling;
-        let reading = &message.reading;
-        let State::Trying(trial) = state else { return self.pass(link, message) };
-        let content = Content::of(message.kind, reading.is_reply, &reading.values);
-        let mut finding = content.and_then(|content| trial.on_send(link, content, now));
-        let copy = content.filter(|&it| !needs_copies && suspects.has_delivered(link, it));
-        if trial.holds(link, copy) {
-            held.push((link, copy, message));
-            finding = finding.or((held.len() > HELD_MAX).then_some(Finding::Timer));
-            if self.epilogue.is_none() {
-                disturbed.get_or_insert(now..now);
+        match &mut self.circling.state {
+            _ if self.circling.held.len() > HELD_MAX => self.end_trial(State::Cleared),
+            State::Holding { suspect, received, active } => {
+                if link.0 == suspect.link.1 && Content::of(&message) == Some(suspect.content) {
+                    *active = now;
+                    if now > *received + BACKLOG_MAX {
+                        self.end_trial(State::Cleared);
+                    }
+                }
             }
-        } else {
-            self.pass(link, message);
-        }
-        if let Some(finding) = finding {
-            self.end_trial(finding);
-        }
-    }
-
-    /// The current stage of the trial has run out.
-    pub(super) fn on_trial_due(&mut self) {
-        let now = self.trial_time();
-        let State::Trying(trial) = &mut self.circling.state else { return };
-        let content = trial.suspicion.content;
-        match trial.on_due(now) {
-            Some(finding) => self.end_trial(finding),
-            None => self.release_if(|held| held == Some(content)),
+            State::Trying(trials) => {
+                let mut trials = std::mem::take(trials);
+                for trial in &mut trials {
+                    let bursts = trial.on_send(link, &message, is_held, now).unwrap_or_default();
+                    if trial.is_proven() {
+                        return self.convict(&trial.suspect);
+                    }
+                    bursts.into_iter().for_each(|(link, next)| self.send_burst(trial, link, next));
+                }
+                self.circling.state = State::Trying(trials);
+            }
+            State::Watching | State::Cleared | State::Circling => {}
         }
     }
 
-    /// Ends a trial without a finding, because a kill or a pause would explain a silence, or because the run is over.
-    pub(super) fn abandon_trial(&mut self) {
-        self.end_trial(Finding::Unclear);
-    }
-
-    fn end_trial(&mut self, finding: Finding) {
-        let State::Trying(Trial { suspicion, value, .. }) = self.circling.state else { return };
-        self.circling.state = match finding {
-            Finding::Timer => State::Cleared,
-            Finding::Circling => State::Circling,
-            Finding::Unclear => State::Watching,
+    /// An early trial holds the repeats of all values, because they may multiply. Another type may be an acknowledgement that the
+    /// dialect doesn't recognize. Until the first burst, the suspect's messages to its peers pass, so that its timer can clear it.
+    fn is_held(&self, link @ (from, to): Link, message: &Message) -> bool {
+        let suspect = match &self.circling.state {
+            State::Holding { suspect, .. } if from != suspect.link.1 || from == to => suspect,
+            State::Trying(trials) if self.epilogue.is_some() || trials.is_empty() => {
+                return trials.iter().any(|trial| trial.replaces(message));
+            }
+            State::Trying(trials) => &trials[0].suspect,
+            _ => return false,
         };
-        self.release_if(|_| true);
-        if self.circling.is_proven() {
-            let (from, to) = suspicion.link;
-            let [from, to] = [from, to].map(|node| &self.config.nodes[node]);
-            let cause = format!(
-                "Values keep circling. Your nodes forward every copy that they get: for example, \
-                 {from} sent {to} value {value} at least {} times. Remember the values that a node has \
-                 seen, and forward a value only when it is new to the node.",
-                suspicion.deliveries
-            );
-            self.end(Cut::Stopped(cause.into()));
+        let content = Content::of(message).filter(|content| content.kind == suspect.content.kind);
+        self.kills[to] == 0
+            && content.is_some_and(|it| self.circling.suspects.has_delivered(link, it))
+    }
+
+    /// Gives each suspect its first burst.
+    fn begin_trials(&mut self, suspects: Vec<Suspect>) {
+        let mut trials = Vec::new();
+        for suspect in suspects {
+            // Before an early trial, the suspect's silence has shown that no timer is running.
+            let peak_hz = self.circling.suspects.peak_hz(suspect.content);
+            let timer_hz = if self.epilogue.is_some() { peak_hz } else { 0 };
+            let (link, message, nodes) =
+                (suspect.link, suspect.message.clone(), self.config.nodes.len());
+            let Some(mut trial) = Trial::new(suspect, nodes, timer_hz) else { continue };
+            self.send_burst(&mut trial, link, message);
+            trials.push(trial);
+        }
+        self.circling.state = State::Trying(trials);
+    }
+
+    fn send_burst(&mut self, trial: &mut Trial, link: Link, message: Message) {
+        if trial.expect(link.1, self.trial_time(), self.config.mean_latency(1.0, 0.0)) {
+            let copy = extra_copy(message);
+            (0..trial.burst).for_each(|_| self.pass(link, copy.clone()));
         }
     }
 
-    fn release_if(&mut self, is_released: impl Fn(Option<Content>) -> bool) {
-        let Circling { held, disturbed, .. } = &mut self.circling;
-        let released: Vec<_> =
-            held.extract_if(.., |(_, content, _)| is_released(*content)).collect();
-        if let Some(disturbed) = disturbed
-            && self.epilogue.is_none()
-            && !released.is_empty()
-        {
+    /// The suspect of an early trial has fallen silent, or all bursts have died out. A fault may have swallowed them.
+    pub(super) fn on_trial_due(&mut self) {
+        match &self.circling.state {
+            State::Holding { suspect, .. } => self.begin_trials(vec![suspect.clone()]),
+            _ => self.end_trial(State::Watching),
+        }
+    }
+
+    /// Ends a trial without a finding, because of a kill or a pause, or because the run is over.
+    pub(super) fn abandon_trial(&mut self) {
+        if self.circling.is_trying() {
+            self.end_trial(State::Watching);
+        }
+    }
+
+    fn end_trial(&mut self, next: State) {
+        self.circling.state = next;
+        let held = std::mem::take(&mut self.circling.held);
+        if let Some(disturbed) = self.circling.disturbed.as_mut().filter(|_| !held.is_empty()) {
             disturbed.end = self.now;
         }
-        released.into_iter().for_each(|(link, _, message)| self.pass(link, message));
+        held.into_iter().for_each(|(link, message)| self.pass(link, message));
+    }
+
+    fn convict(&mut self, Suspect { link, message, deliveries, .. }: &Suspect) {
+        self.end_trial(State::Circling);
+        let [from, to] = [link.0, link.1].map(|node| &self.config.nodes[node]);
+        let cause = format!(
+            "Values keep circling. Your nodes forward every copy that they get: for example, \
+             {from} sent {to} value {} at least {deliveries} times. Remember the values that a node has \
+             seen, and forward a value only when it is new to the node.",
+            message.reading.values[0]
+        );
+        self.end(Cut::Stopped(cause.into()));
     }
 
     /// Puts a message on the network. In the epilogue, no figure counts it.
@@ -239,7 +285,7 @@ impl Run {
         let Range { start, end } = self.disturbed().filter(|_| self.cut.is_none())?;
         let [start, end] = [start, end].map(|at| (at - Instant::START).as_secs_f64());
         Some(format!(
-            "Between {start:.1} s and {end:.1} s, gossiper held back repeated messages to look for circling \
+            "Between {start:.1} s and {end:.1} s, gossiper held back or copied repeated messages to look for circling \
              values. If your nodes wait for answers, that has distorted the latencies and the number of messages."
         ))
     }

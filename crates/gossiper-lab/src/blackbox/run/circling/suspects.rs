@@ -1,12 +1,13 @@
 //! Watches the links for messages that return again and again. Watching changes nothing in a run.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use gossiper_core::Instant;
 
-use crate::run::message::Kind;
+use crate::dialect::Shape;
+use crate::run::message::Message;
 
 /// A link is suspect when this many contents have each returned to it this often, after others. Nodes that send their
 /// whole state don't return to an old state, so only a surge makes them suspect.
@@ -17,9 +18,11 @@ pub(super) const SURGE: u32 = 256;
 const SURGE_INTERVAL: Duration = Duration::from_millis(5);
 /// Copies pile up if this many of one content are in flight on one link. A node that waits for its answers has one there,
 /// and one more for each timeout.
-pub(super) const PILE: u32 = 8;
+const PILE: u32 = 8;
 /// The pairs of a link and a content that are remembered. Further pairs are never suspect.
 const CONTENTS_MAX: usize = 1 << 18;
+/// The shapes of messages that each get a trial in the epilogue.
+const SHAPES_MAX: usize = 8;
 
 /// A sender and a receiver.
 pub(in crate::blackbox::run) type Link = (usize, usize);
@@ -33,19 +36,20 @@ pub(super) struct Content {
 
 impl Content {
     /// `None` for replies, and for messages without values.
-    pub(super) fn of(kind: Kind, is_reply: bool, values: &[u32]) -> Option<Self> {
-        (!is_reply && !values.is_empty()).then(|| {
+    pub(super) fn of(Message { kind, reading, .. }: &Message) -> Option<Self> {
+        (!reading.is_reply && !reading.values.is_empty()).then(|| {
             let mut hasher = DefaultHasher::new();
-            values.hash(&mut hasher);
+            reading.values.hash(&mut hasher);
             Self { kind: kind.0, values: hasher.finish() }
         })
     }
 }
 
-/// A content that a link carries suspiciously often. The link's sender is the suspect.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Suspicion {
+/// A content that a link carries suspiciously often. The link's receiver is the suspect, because it keeps sending that content, too.
+#[derive(Clone, Debug)]
+pub(super) struct Suspect {
     pub(super) link: Link,
+    pub(super) message: Message,
     pub(super) content: Content,
     pub(super) deliveries: u32,
     /// The mean time between two deliveries.
@@ -66,6 +70,15 @@ struct Deliveries {
     pile_until: Instant,
 }
 
+/// How often a node has sent one content to any peer: in all, in the latest second, and in its busiest second.
+#[derive(Debug, Default)]
+struct Sends {
+    count: u32,
+    second: u64,
+    in_second: u32,
+    peak_hz: u32,
+}
+
 #[derive(Debug)]
 struct LinkState {
     last: Content,
@@ -78,6 +91,10 @@ struct LinkState {
 pub(super) struct Suspects {
     deliveries: HashMap<(Link, Content), Deliveries>,
     links: HashMap<Link, LinkState>,
+    sends: HashMap<(usize, Content), Sends>,
+    /// For each shape of messages, the suspect that has sent its content most often, with that number. So the messages of a
+    /// timer don't hide those that circle, and a leaf beside the circle isn't chosen.
+    pub(super) remembered: BTreeMap<Shape, (u32, Suspect)>,
 }
 
 impl Suspects {
@@ -85,16 +102,28 @@ impl Suspects {
         self.deliveries.contains_key(&(link, content))
     }
 
+    /// The most that any node has sent of a content in one second.
+    pub(super) fn peak_hz(&self, content: Content) -> u32 {
+        let sends = self.sends.iter().filter(|((_, sent), _)| *sent == content);
+        sends.map(|(_, sends)| sends.peak_hz).max().unwrap_or(0)
+    }
+
     pub(super) fn on_delivery(
         &mut self,
         link: Link,
-        content: Content,
+        message: &Message,
         sent: Instant,
         at: Instant,
-    ) -> Option<Suspicion> {
+    ) -> Option<Suspect> {
+        let content = Content::of(message)?;
         if self.deliveries.len() >= CONTENTS_MAX && !self.has_delivered(link, content) {
             return None;
         }
+        let sends = self.sends.entry((link.0, content)).or_default();
+        let second = (at - Instant::START).as_secs();
+        let is_same_second = std::mem::replace(&mut sends.second, second) == second;
+        sends.in_second = if is_same_second { sends.in_second + 1 } else { 1 };
+        (sends.count, sends.peak_hz) = (sends.count + 1, sends.peak_hz.max(sends.in_second));
         let state = self.links.entry(link).or_insert(LinkState { last: content, returning: 0 });
         let fresh = Deliveries { first: at, count: 0, returns: 0, pile: 0, pile_until: at };
         let seen = self.deliveries.entry((link, content)).or_insert(fresh);
@@ -110,13 +139,17 @@ impl Suspects {
         let interval = (at - seen.first) / seen.count;
         let is_surge = seen.count >= SURGE && interval <= SURGE_INTERVAL;
         let keeps_returning = seen.returns >= RETURNS_MIN && state.returning >= CONTENTS_MIN;
-        (is_surge || keeps_returning).then_some(Suspicion {
-            link,
-            content,
-            deliveries: seen.count,
-            interval,
-            is_surge,
-            is_piled: seen.pile >= PILE,
-        })
+        let passed_on = self.sends.get(&(link.1, content))?.count;
+        if !(is_surge || keeps_returning) || passed_on < RETURNS_MIN {
+            return None;
+        }
+        let (message, deliveries, is_piled) = (message.clone(), seen.count, seen.pile >= PILE);
+        let shape = message.reading.shape;
+        let suspect = Suspect { link, message, content, deliveries, interval, is_surge, is_piled };
+        let most = self.remembered.get(&shape).map(|&(most, _)| most);
+        if most.map_or(self.remembered.len() < SHAPES_MAX, |most| passed_on > most) {
+            self.remembered.insert(shape, (passed_on, suspect.clone()));
+        }
+        Some(suspect)
     }
 }

@@ -1,179 +1,128 @@
-//! One trial: does the suspect send a content because of a timer, or because it gets that content?
+//! One trial: do extra copies of a message come back to the node that got them?
 //!
-//! The network holds back the copies that other nodes send, so the suspect gets none. A timer goes on sending, which clears
-//! the nodes. A node that forwards copies falls silent, and resumes when the copies are released. If that happens twice in a
-//! row, the values circle.
-//!
-//! A timer that waits for an answer also falls silent. So the suspect's own messages to its peers pass, and so do their answers.
-//!
-//! Its copies to itself must be held, because a node that forwards copies to itself never runs out of them. When those are
-//! released, its answers to itself are held instead. A forwarder resumes without them, and a waiting timer doesn't.
+//! The suspect gets a burst of copies. A timer goes on as before, but a node that forwards every copy sends that many more. Its
+//! receivers then get a burst of what it has sent, and so on. A burst dies out at a timer, at a node that only answers, and at the
+//! leaves of a tree. If one node has forwarded several bursts, the values circle. No silence counts against a node.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gossiper_core::Instant;
+use serde_json::{Map, Value};
 
-use super::suspects::{Content, Link, PILE, Suspicion};
-use crate::run::flow::Passage;
+use super::suspects::{Content, Link, Suspect};
+use crate::run::message::Message;
 
-/// A node has fallen silent after this many of its usual intervals, and as many hops, within these bounds. A slower
-/// repetition gets no trial, because two such silences wouldn't fit into the last phase of a run.
-const SILENT_INTERVALS: u32 = 4;
-const SILENCE_MIN: Duration = Duration::from_secs(1);
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(4);
-/// A busy node may forward a copy this long after it was delivered.
-const BACKLOG: Duration = Duration::from_secs(3);
-/// A node has resumed when it has sent the content this often for each request that it may have open. A late retry sends it once.
-const RESUMED: u32 = 2;
-/// How often a node must fall silent and resume.
-const CYCLES: u32 = 2;
+/// A node has this long to forward a burst.
+pub(super) const PATIENCE: Duration = Duration::from_secs(4);
+/// The smallest burst. Half of it is more than the requests that a waiting timer has open.
+pub(super) const BURST_MIN: u32 = 64;
+/// A timer that would need a larger burst gets no trial.
+const BURST_MAX: u32 = 1 << 14;
+/// The bursts that one node must forward. A handshake or a small hop limit ends a burst earlier.
+const LAPS: u32 = 4;
+/// The `msg_id` of all extra copies. It is arbitrary, and fits into 32 bits.
+const EXTRA_ID: u32 = 2_147_480_113;
 
-/// The end of a trial.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Finding {
-    /// The suspect has sent the content without getting it.
-    Timer,
-    /// The suspect sends the content only if it gets that content.
-    Circling,
-    /// The trial has proved nothing.
-    Unclear,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Stage {
-    /// When the suspect last got the content, and when it last got or sent it.
-    Holding { received: Instant, active: Instant },
-    /// The content passes again, and the suspect has sent it this often. `own` of the released copies, at most a pile, were
-    /// the suspect's copies to itself.
-    Released { since: Instant, sends: u32, own: u32 },
+/// What a node has sent since its burst was sent to it.
+#[derive(Debug)]
+struct Reaction {
+    deadline: Instant,
+    /// Its sends of the content, without those that a timer explains.
+    surplus: u32,
+    /// For each receiver, the number of those sends, and the last one.
+    sent: BTreeMap<usize, (u32, Message)>,
 }
 
 #[derive(Debug)]
 pub(super) struct Trial {
-    pub(super) suspicion: Suspicion,
-    /// A value in the content.
-    pub(super) value: u32,
-    silence: Duration,
-    stage: Stage,
-    /// How often the suspect has fallen silent and resumed.
-    cycles: u32,
-    /// Whether the suspect may be waiting for an answer that a fault keeps from it.
-    may_wait: bool,
-    /// The copies of the content that are held, by link.
-    piles: HashMap<Link, u32>,
+    pub(super) suspect: Suspect,
+    /// The copies in a burst.
+    pub(super) burst: u32,
+    reactions: BTreeMap<usize, Reaction>,
+    /// The number of bursts that each node has forwarded.
+    laps: BTreeMap<usize, u32>,
 }
 
 impl Trial {
-    /// `None` if the content returns too slowly. `latency` is the time of one hop.
-    pub(super) fn new(
-        suspicion: Suspicion,
-        value: u32,
-        now: Instant,
-        latency: Duration,
-    ) -> Option<Self> {
-        let silence = suspicion.interval * SILENT_INTERVALS;
-        (silence <= SILENCE_MAX).then(|| Self {
-            suspicion,
-            value,
-            silence: silence.max(latency * SILENT_INTERVALS).clamp(SILENCE_MIN, SILENCE_MAX),
-            stage: Stage::Holding { received: now, active: now },
-            cycles: 0,
-            may_wait: false,
-            piles: HashMap::new(),
-        })
+    /// `timer_hz` is the highest rate at which a timer may send the content. Such a timer fills a quarter of a burst at most.
+    pub(super) fn new(suspect: Suspect, nodes: usize, timer_hz: u32) -> Option<Self> {
+        let burst = BURST_MIN + 2 * nodes as u32 + 4 * PATIENCE.as_secs() as u32 * timer_hz;
+        let (reactions, laps) = Default::default();
+        (burst <= BURST_MAX).then_some(Self { suspect, burst, reactions, laps })
     }
 
-    pub(super) fn suspect(&self) -> usize {
-        self.suspicion.link.0
+    pub(super) fn is_proven(&self) -> bool {
+        self.laps.values().any(|&laps| laps >= LAPS)
     }
 
-    /// When the current stage ends, unless the suspect does something.
-    pub(super) fn next_due(&self) -> Instant {
-        let (Stage::Holding { active: since, .. } | Stage::Released { since, .. }) = self.stage;
-        since + self.silence
+    /// Whether the next bursts stand in for this message. If forwarded copies passed too, each hop would add a burst to them.
+    pub(super) fn replaces(&self, message: &Message) -> bool {
+        !self.laps.is_empty() && Content::of(message) == Some(self.suspect.content)
     }
 
-    /// Whether to hold back a message. `copy` is its content, if its link has delivered that before. Copies of other values
-    /// are held too, because they may multiply. Another type may be an acknowledgement that the dialect doesn't recognize.
-    pub(super) fn holds(&mut self, (from, to): Link, copy: Option<Content>) -> bool {
-        let is_own = from == self.suspect();
-        if copy == Some(self.suspicion.content) {
-            let is_held = matches!(self.stage, Stage::Holding { .. }) && (!is_own || to == from);
-            if is_held {
-                *self.piles.entry((from, to)).or_default() += 1;
-            }
-            is_held
-        } else if is_own {
-            to == from && matches!(self.stage, Stage::Released { own: 1.., .. })
-        } else {
-            copy.is_some_and(|copy| copy.kind == self.suspicion.content.kind)
-        }
+    /// When the burst has died out, unless a node forwards it before.
+    pub(super) fn deadline(&self) -> Instant {
+        self.reactions.values().map(|reaction| reaction.deadline).max().unwrap_or_default()
     }
 
-    /// A node sends a message with a content.
+    /// Starts to watch a node. Returns whether it needs a burst, because it isn't busy with an earlier burst.
+    pub(super) fn expect(&mut self, node: usize, now: Instant, latency: Duration) -> bool {
+        self.reactions.retain(|_, reaction| reaction.deadline > now);
+        let is_idle = !self.reactions.contains_key(&node);
+        let deadline = now + latency + PATIENCE;
+        self.reactions.entry(node).or_insert(Reaction {
+            deadline,
+            surplus: 0,
+            sent: BTreeMap::new(),
+        });
+        is_idle
+    }
+
+    /// A node sends a message. If the node has now forwarded its burst, returns the links and messages of the next bursts.
     pub(super) fn on_send(
         &mut self,
-        link: Link,
-        content: Content,
+        (from, to): Link,
+        message: &Message,
+        is_held: bool,
         now: Instant,
-    ) -> Option<Finding> {
-        if (link, content) != (self.suspicion.link, self.suspicion.content) {
+    ) -> Option<Vec<(Link, Message)>> {
+        let reaction = self.reactions.get_mut(&from).filter(|reaction| now < reaction.deadline)?;
+        if Content::of(message) != Some(self.suspect.content) {
+            // No node gets the copies that are held, so this repeat comes from a timer.
+            reaction.surplus = reaction.surplus.saturating_sub(is_held.into());
             return None;
         }
-        match &mut self.stage {
-            Stage::Holding { .. } => return self.on_activity(now),
-            Stage::Released { sends, own, .. } if *sends + 1 < RESUMED * (*own).max(1) => {
-                *sends += 1
-            }
-            Stage::Released { .. } if self.cycles + 1 < CYCLES => {
-                self.cycles += 1;
-                self.stage = Stage::Holding { received: now, active: now };
-            }
-            Stage::Released { .. } => return Some(Finding::Circling),
-        }
-        None
-    }
-
-    /// A message between nodes has arrived, or was dropped.
-    pub(super) fn on_passage(
-        &mut self,
-        passage: &Passage<'_>,
-        content: Option<Content>,
-    ) -> Option<Finding> {
-        let (is_sender, is_receiver) =
-            (passage.from == self.suspect(), passage.to == self.suspect());
-        let Some(at) = passage.arrived else {
-            self.may_wait |= is_sender || is_receiver;
-            return None;
-        };
-        if content != Some(self.suspicion.content) {
+        let count = reaction.sent.get(&to).map_or(0, |&(count, _)| count);
+        reaction.sent.insert(to, (count + 1, message.clone()));
+        reaction.surplus += 1;
+        if reaction.surplus < self.burst / 2 {
             return None;
         }
-        if is_receiver && matches!(self.stage, Stage::Holding { .. }) {
-            self.stage = Stage::Holding { received: at, active: at };
-        }
-        // A timer that draws its peers at random may skip one link for a long time.
-        is_sender.then(|| self.on_activity(passage.sent))?
+        *self.laps.entry(from).or_default() += 1;
+        let sent = self.reactions.remove(&from)?.sent;
+        // The node's timer may also have used a link that the burst hasn't taken.
+        let most = sent.values().map(|&(count, _)| count).max()?;
+        let taken = sent.into_iter().filter(|(_, (count, _))| 2 * count > most);
+        Some(taken.map(|(to, (_, message))| ((from, to), message)).collect())
     }
+}
 
-    /// The suspect has sent the content at this time.
-    fn on_activity(&mut self, at: Instant) -> Option<Finding> {
-        let Stage::Holding { received, active } = &mut self.stage else { return None };
-        *active = at.max(*active);
-        (at > *received + BACKLOG.max(self.silence)).then_some(Finding::Timer)
+/// A copy of a message, with a `msg_id` by which [`answers_extra_copy`] knows its answers.
+pub(super) fn extra_copy(mut message: Message) -> Message {
+    let Message { line, body, .. } = &mut message;
+    let mut fields: Map<_, _> = serde_json::from_slice(&line[body.clone()]).unwrap_or_default();
+    if let Some(id) = fields.get_mut("msg_id") {
+        *id = if id.is_string() { EXTRA_ID.to_string().into() } else { EXTRA_ID.into() };
+        let text = Value::Object(fields).to_string();
+        *line = [&line[..body.start], text.as_bytes(), &line[body.end..]].concat().into();
+        body.end = body.start + text.len();
     }
+    message
+}
 
-    /// The current stage has run out. Without a finding, the held copies of the content must be released.
-    pub(super) fn on_due(&mut self, now: Instant) -> Option<Finding> {
-        let own = self.piles.get(&(self.suspect(), self.suspect())).map_or(0, |&own| own.min(PILE));
-        // Nodes whose copies pile up don't wait for answers.
-        let is_piled = self.piles.drain().any(|(_, copies)| copies >= PILE);
-        let may_wait = std::mem::take(&mut self.may_wait) && !is_piled;
-        if may_wait || matches!(self.stage, Stage::Released { .. }) {
-            return Some(Finding::Unclear);
-        }
-        self.stage = Stage::Released { since: now, sends: 0, own };
-        None
-    }
+/// No node expects such an answer, and some nodes would crash on it.
+pub(super) fn answers_extra_copy(message: &Message) -> bool {
+    message.reading.is_reply
+        && memchr::memmem::find(&message.line, EXTRA_ID.to_string().as_bytes()).is_some()
 }

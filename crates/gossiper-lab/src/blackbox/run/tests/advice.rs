@@ -225,8 +225,11 @@ fn the_quiet_phase_waits_for_a_trial() {
 
 #[test]
 fn forwarding_every_copy_is_sound_on_a_tree() {
-    let config = RunConfig { topology: Topology::Line, ..grid(5, 5) };
-    assert_eq!(results(config, design(Push::EveryCopy)).figures.valid, Verdict::Valid);
+    let config = RunConfig { topology: Topology::Line, rate_hz: 2.0, ..grid(5, 5) };
+    for repeat in [Repeat::Nothing, Repeat::EachValue] {
+        let results = results(config.clone(), Design { repeat, ..design(Push::EveryCopy) });
+        assert_eq!(results.figures.valid, Verdict::Valid, "{:#?}", results.reasons);
+    }
 }
 
 #[test]

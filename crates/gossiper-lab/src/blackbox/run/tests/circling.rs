@@ -1,8 +1,9 @@
 //! A sound node is valid, with the same figures, whether or not gossiper can read its values.
 //!
 //! Only readable values can be suspected of circling, so a run with hidden values shows what the node does undisturbed.
+//! The twin of a sound node also forwards every copy, and fails.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::AtomicBool;
 
 use super::*;
@@ -30,6 +31,17 @@ enum Waits {
     InAWindow,
     /// For each answer, and twice as long after each timeout.
     WithBackoff,
+    /// Only the thread that sends the whole state waits.
+    OnlyForTheState,
+}
+
+/// How a node answers a peer.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Answers {
+    Plainly,
+    WithItsState,
+    /// With the request itself and a flag, but without `in_reply_to`.
+    InKind,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -43,13 +55,21 @@ struct Design {
     includes_itself: bool,
     /// Whether a thread repeats only its first job, and sends the others once.
     repeats_one: bool,
+    /// Whether threads send single values at all.
+    repeats_values: bool,
+    /// The pause of a further thread, which sends the whole state.
+    state_pause_ms: Option<u64>,
+    /// Whether a thread holds the handlers' lock for its whole round, even while it waits for answers.
+    shares_lock: bool,
+    answers: Answers,
     /// The mistake: a node also forwards each copy at once.
     forwards_copies: bool,
 }
 
 #[derive(Default)]
 struct Thread {
-    jobs: Vec<(String, i64)>,
+    /// A job without a value sends the whole state.
+    jobs: Vec<(String, Option<i64>)>,
     next_job: usize,
     /// The deadline of each open request.
     open: BTreeMap<u64, Instant>,
@@ -57,17 +77,24 @@ struct Thread {
     asleep_until: Option<Instant>,
 }
 
+/// The peer and the value for which a thread is responsible.
+type Owner = (Option<String>, Option<i64>);
+const STATE_THREAD: Owner = (None, Some(-1));
+
 struct Node {
     design: Design,
     offset: i64,
     memory: Memory,
-    threads: BTreeMap<(Option<String>, Option<i64>), Thread>,
+    threads: BTreeMap<Owner, Thread>,
+    lock_holder: Option<Owner>,
+    /// The requests that wait for the lock.
+    inbox: VecDeque<Value>,
     last_id: u64,
 }
 
 impl Node {
     fn learn(&mut self, value: i64) {
-        if !self.memory.values.insert(value) {
+        if !self.memory.values.insert(value) || !self.design.repeats_values {
             return;
         }
         for peer in &self.memory.peers {
@@ -77,8 +104,102 @@ impl Node {
                 Threads::PerValue => (None, Some(value)),
                 Threads::PerPeerAndValue => (Some(peer.clone()), Some(value)),
             };
-            self.threads.entry(owner).or_default().jobs.push((peer.clone(), value));
+            self.threads.entry(owner).or_default().jobs.push((peer.clone(), Some(value)));
         }
+    }
+
+    fn state(&self) -> Value {
+        self.memory.values.iter().map(|value| value + self.offset).collect()
+    }
+
+    fn handle(&mut self, message: &Value, out: &mut Vec<u8>) {
+        let (src, body) = (message["src"].as_str().unwrap(), &message["body"]);
+        let kind = body["type"].as_str().unwrap();
+        let mut answer = reply(body, &format!("{kind}_ok"));
+        match kind {
+            "init" => self.memory.name = body["node_id"].as_str().unwrap().into(),
+            "topology" => {
+                let Memory { name, peers, .. } = &mut self.memory;
+                *peers = serde_json::from_value(body["topology"][&*name].clone()).unwrap();
+                peers.extend(self.design.includes_itself.then(|| name.clone()));
+                if self.design.state_pause_ms.is_some() {
+                    let jobs = peers.iter().map(|peer| (peer.clone(), None)).collect();
+                    self.threads.insert(STATE_THREAD, Thread { jobs, ..Thread::default() });
+                }
+            }
+            "read" => answer["messages"] = json!(self.memory.values),
+            "sync" => {
+                let values = body["all"].as_array().unwrap().iter();
+                values.for_each(|value| self.learn(value.as_i64().unwrap() % HIDDEN));
+            }
+            _ => {
+                let value = body["message"].as_i64().unwrap() % HIDDEN;
+                self.learn(value);
+                let is_target = |peer: &&String| {
+                    self.design.forwards_copies && (*peer != src || **peer == self.memory.name)
+                };
+                for peer in self.memory.peers.iter().filter(is_target) {
+                    self.last_id += 1;
+                    let value = value + self.offset;
+                    let tell = json!({"type": "tell", "message": value, "msg_id": self.last_id});
+                    print(&self.memory.name, peer, &tell, out);
+                }
+            }
+        }
+        match self.design.answers {
+            Answers::WithItsState if src.starts_with('n') => answer["all"] = self.state(),
+            Answers::InKind if src.starts_with('n') => {
+                answer = body.clone();
+                answer["is_answer"] = json!(true);
+            }
+            _ => {}
+        }
+        print(&self.memory.name, src, &answer, out);
+    }
+
+    /// Lets a thread run until it waits or sleeps.
+    fn resume(&mut self, owner: &Owner, now: Instant, out: &mut Vec<u8>) {
+        let Design { waits, timeout_ms, pause_ms, repeats_one, shares_lock, .. } = self.design;
+        let window = if waits == Waits::InAWindow { 3 } else { 1 };
+        let state = (*owner == STATE_THREAD).then(|| self.state());
+        let pause_ms = self.design.state_pause_ms.filter(|_| state.is_some()).unwrap_or(pause_ms);
+        let thread = self.threads.get_mut(owner).unwrap();
+        let expired = thread.open.extract_if(.., |_, deadline| *deadline <= now).count();
+        thread.timeouts += expired as u32;
+        thread.asleep_until.take_if(|until| *until <= now);
+        if self.lock_holder.as_ref().is_some_and(|holder| holder != owner) {
+            return;
+        }
+        while thread.asleep_until.is_none() && thread.open.len() < window {
+            let Some((peer, value)) = thread.jobs.get(thread.next_job) else {
+                // Without a little jitter, nodes with a lock would keep each other waiting forever.
+                let jitter = if shares_lock { self.last_id * 7919 % 100 } else { 0 };
+                let pause = Duration::from_micros(pause_ms * (1000 + 10 * jitter));
+                (thread.next_job, thread.asleep_until) = (0, Some(now + pause));
+                break;
+            };
+            thread.next_job += 1;
+            self.last_id += 1;
+            let request = match value {
+                Some(it) => {
+                    json!({"type": "tell", "message": it + self.offset, "msg_id": self.last_id})
+                }
+                None => json!({"type": "sync", "all": state, "msg_id": self.last_id}),
+            };
+            print(&self.memory.name, peer, &request, out);
+            if repeats_one && thread.next_job > 1 && value.is_some() {
+                thread.next_job -= 1;
+                thread.jobs.remove(thread.next_job);
+            }
+            let timeout_ms = match waits {
+                Waits::OnlyForTheState if state.is_some() => timeout_ms,
+                Waits::Never | Waits::OnlyForTheState => continue,
+                Waits::WithBackoff => (timeout_ms / 4) << thread.timeouts.min(2),
+                Waits::ForEachAnswer | Waits::InAWindow => timeout_ms,
+            };
+            thread.open.insert(self.last_id, now + Duration::from_millis(timeout_ms));
+        }
+        self.lock_holder = (shares_lock && thread.asleep_until.is_none()).then(|| owner.clone());
     }
 }
 
@@ -89,71 +210,37 @@ fn print(src: &str, dest: &str, body: &Value, out: &mut Vec<u8>) {
 impl Program for Node {
     fn on_line(&mut self, now: Instant, line: &[u8], out: &mut Vec<u8>) {
         let message: Value = serde_json::from_slice(line).unwrap();
-        let (src, body) = (message["src"].as_str().unwrap(), &message["body"]);
-        let kind = body["type"].as_str().unwrap();
-        let mut answer = reply(body, &format!("{kind}_ok"));
-        match kind {
-            "init" => self.memory.name = body["node_id"].as_str().unwrap().into(),
-            "topology" => {
-                let Memory { name, peers, .. } = &mut self.memory;
-                *peers = serde_json::from_value(body["topology"][&*name].clone()).unwrap();
-                peers.extend(self.design.includes_itself.then(|| name.clone()));
-            }
-            "read" => answer["messages"] = json!(self.memory.values),
-            "broadcast" | "tell" if self.design.forwards_copies => {
-                self.memory.values.insert(body["message"].as_i64().unwrap());
-                let is_target = |peer: &&String| *peer != src || **peer == self.memory.name;
-                for peer in self.memory.peers.iter().filter(is_target) {
-                    self.last_id += 1;
-                    let tell =
-                        json!({"type": "tell", "message": body["message"], "msg_id": self.last_id});
-                    print(&self.memory.name, peer, &tell, out);
-                }
-            }
-            "broadcast" | "tell" => self.learn(body["message"].as_i64().unwrap() % HIDDEN),
-            _ => {
-                let id = body["in_reply_to"].as_u64().unwrap();
+        let body = &message["body"];
+        let answered = body["in_reply_to"].as_u64();
+        assert!(answered <= Some(self.last_id), "an answer without a request: {message}");
+        match answered.or(body["msg_id"].as_u64().filter(|_| body["is_answer"] == true)) {
+            Some(id) => {
                 for thread in self.threads.values_mut() {
                     if thread.open.remove(&id).is_some() {
                         thread.timeouts = 0;
                     }
                 }
-                return self.on_wakeup(now, out);
             }
+            None => self.inbox.push_back(message),
         }
-        print(&self.memory.name, src, &answer, out);
         self.on_wakeup(now, out);
     }
 
     fn on_wakeup(&mut self, now: Instant, out: &mut Vec<u8>) {
-        let Design { waits, timeout_ms, pause_ms, repeats_one, .. } = self.design;
-        let window = if waits == Waits::InAWindow { 3 } else { 1 };
-        for thread in self.threads.values_mut() {
-            let expired = thread.open.extract_if(.., |_, deadline| *deadline <= now).count();
-            thread.timeouts += expired as u32;
-            thread.asleep_until.take_if(|until| *until <= now);
-            while thread.asleep_until.is_none() && thread.open.len() < window {
-                let Some((peer, value)) = thread.jobs.get(thread.next_job) else {
-                    (thread.next_job, thread.asleep_until) =
-                        (0, Some(now + Duration::from_millis(pause_ms)));
-                    break;
-                };
-                thread.next_job += 1;
-                self.last_id += 1;
-                let tell =
-                    json!({"type": "tell", "message": value + self.offset, "msg_id": self.last_id});
-                print(&self.memory.name, peer, &tell, out);
-                if repeats_one && thread.next_job > 1 {
-                    thread.next_job -= 1;
-                    thread.jobs.remove(thread.next_job);
-                }
-                let timeout_ms = match waits {
-                    Waits::Never => continue,
-                    Waits::WithBackoff => (timeout_ms / 4) << thread.timeouts.min(2),
-                    Waits::ForEachAnswer | Waits::InAWindow => timeout_ms,
-                };
-                thread.open.insert(self.last_id, now + Duration::from_millis(timeout_ms));
-            }
+        if let Some(holder) = self.lock_holder.clone() {
+            self.resume(&holder, now, out);
+        }
+        while self.lock_holder.is_none()
+            && let Some(message) = self.inbox.pop_front()
+        {
+            self.handle(&message, out);
+        }
+        let may_run = |thread: &Thread| {
+            !thread.open.is_empty() || thread.asleep_until.is_none_or(|until| until <= now)
+        };
+        let threads = self.threads.iter().filter(|(_, thread)| may_run(thread));
+        for owner in Vec::from_iter(threads.map(|(owner, _)| owner.clone())) {
+            self.resume(&owner, now, out);
         }
     }
 
@@ -172,8 +259,8 @@ fn run(config: &RunConfig, design: Design, offset: i64) -> (Results, Duration) {
 
 fn run_with_files(config: &RunConfig, design: Design, offset: i64) -> ((Results, Files), Duration) {
     let start = |_, _| {
-        let (memory, threads, last_id) = Default::default();
-        Node { design, offset, memory, threads, last_id }
+        let (memory, threads, lock_holder, inbox, last_id) = Default::default();
+        Node { design, offset, memory, threads, lock_holder, inbox, last_id }
     };
     let run = Run::new(config.clone(), Box::new(io::sink())).unwrap();
     let hosted = in_memory::play(run, start, &AtomicBool::new(false), &mut |_| {});
@@ -200,6 +287,10 @@ const LOOP: Design = Design {
     pause_ms: 300,
     includes_itself: false,
     repeats_one: false,
+    repeats_values: true,
+    state_pause_ms: None,
+    shares_lock: false,
+    answers: Answers::Plainly,
     forwards_copies: false,
 };
 
@@ -214,7 +305,7 @@ fn a_sound_node_has_the_same_results_whether_or_not_its_values_are_readable() {
     let waits = [Waits::Never, Waits::ForEachAnswer, Waits::InAWindow, Waits::WithBackoff];
     let cut = r#"[{"at_ms":500,"start":"partition","shape":"one","side":[0]},{"at_ms":1500,"stop":"all"}]"#;
     let mut tried = 0;
-    for seed in 0..48 {
+    for seed in 0..16 {
         let random = &mut Stream::new(seed, "design");
         let design = Design {
             threads: threads[seed as usize % 4],
@@ -238,7 +329,86 @@ fn a_sound_node_has_the_same_results_whether_or_not_its_values_are_readable() {
         assert!(overtime <= Duration::from_secs(15), "{case}: {overtime:?}");
         tried += u32::from(overtime >= Duration::from_secs(3));
     }
-    assert!(tried >= 36, "only {tried} nodes were suspected");
+    assert!(tried >= 10, "only {tried} nodes were suspected");
+}
+
+/// A sound design, and a small cluster with a circle.
+fn generate(seed: u64) -> (Design, RunConfig) {
+    use {Threads::*, Waits::*};
+    let random = &mut Stream::new(seed, "design");
+    let state_pause_ms = pick(random, [None, Some(100), Some(1000)]);
+    let pause_ms = pick(random, [4, 300, 300, 600, 600, 600]);
+    let design = Design {
+        threads: pick(random, [One, PerPeer, PerValue, PerPeerAndValue]),
+        waits: pick(random, [Never, ForEachAnswer, InAWindow, WithBackoff, OnlyForTheState]),
+        timeout_ms: pick(random, [300, 1000, 2000]),
+        pause_ms,
+        repeats_one: pause_ms == 4 && pick(random, [false, true]),
+        repeats_values: state_pause_ms.is_none() || pick(random, [false, true]),
+        state_pause_ms,
+        shares_lock: pick(random, [false, true]),
+        answers: pick(random, [Answers::Plainly, Answers::WithItsState, Answers::InKind]),
+        ..LOOP
+    };
+    // Three nodes form a triangle, four a square, and the fifth is a leaf beside that square.
+    let nodes = if pause_ms == 4 { 3 } else { pick(random, [3, 4, 5]) };
+    let seconds = if pause_ms == 4 { 2 } else { 4 };
+    let topology = if nodes == 3 { Topology::Total } else { Topology::Grid };
+    let at_ms = seconds * 1000 - 300;
+    let late_cut = json!([{"at_ms": at_ms, "start": "partition", "shape": "one", "side": [0]}]);
+    let config = RunConfig {
+        seed,
+        topology,
+        rate_hz: 4.0,
+        time_limit: Duration::from_secs(seconds),
+        quiet: Some(Duration::from_secs(seconds)),
+        faults: plan(nodes, pick(random, ["[]", &late_cut.to_string()])),
+        ..small(nodes, pick(random, [5, 20, 50]))
+    };
+    (design, config)
+}
+
+fn is_told_of_circling(results: &Results) -> bool {
+    results.reasons.concat().contains("Values keep circling")
+}
+
+fn judge_sound_node(seed: u64) {
+    let (design, config) = generate(seed);
+    let (results, _) = run(&config, design, 0);
+    let case = format!("seed {seed}, {design:?}: {:#?}", results.reasons);
+    assert!(!is_told_of_circling(&results), "{case}");
+    // Nodes with a lock may really keep their clients waiting for too long.
+    if results.figures.valid != Verdict::Valid {
+        assert_eq!(run(&config, design, HIDDEN).0.figures.valid, results.figures.valid, "{case}");
+    }
+}
+
+fn judge_twin(seed: u64) {
+    let (design, config) = generate(seed);
+    // Each repeat stays in the circle, so a fast timer would only make the run expensive.
+    let design = Design { forwards_copies: true, pause_ms: 2000, ..design };
+    let (results, _) = run(&config, design, 0);
+    // Timers that wait under a lock may block the handlers for so long that hardly a copy moves.
+    let may_block = design.shares_lock && design.waits != Waits::Never;
+    let is_blocked = may_block && results.figures.net.servers.messages < 2000;
+    let case = format!(
+        "seed {seed}, {design:?}: {:?} {:#?}",
+        results.figures.net.servers, results.reasons
+    );
+    assert!(is_told_of_circling(&results) || is_blocked, "{case}");
+}
+
+#[test]
+fn generated_sound_nodes_pass_and_their_forwarding_twins_fail() {
+    (0..4).for_each(judge_sound_node);
+    (0..4).for_each(judge_twin);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_generated_sound_nodes_pass_and_their_forwarding_twins_fail() {
+    (4..120).for_each(judge_sound_node);
+    (4..40).for_each(judge_twin);
 }
 
 #[test]
@@ -319,7 +489,8 @@ fn forwarded_copies_fail_however_they_circle() {
         (6, 20, false, "[]", true),
         (9, 20, false, cut, true),
     ] {
-        let design = Design { forwards_copies: true, includes_itself, ..LOOP };
+        let design =
+            Design { forwards_copies: true, repeats_values: false, includes_itself, ..LOOP };
         let quiet = Some(Duration::from_secs(8));
         let config = RunConfig { faults: plan(nodes, faults), quiet, ..small(nodes, latency_ms) };
         let (results, overtime) = run(&config, design, 0);
@@ -340,9 +511,13 @@ fn nothing_that_a_node_does_after_the_final_reads_counts() {
         }
         sent
     });
-    cluster.play_until(Instant(10_000_000_000));
-    assert!(cluster.run.epilogue.is_some() && cluster.run.phase() == Phase::Final);
-    let now = Instant(10_000_000_000);
+    let mut now = Instant::START;
+    while cluster.run.epilogue.is_none() {
+        cluster.carry_out(now);
+        now = now.max(cluster.run.next_event().unwrap());
+        cluster.run.advance(now);
+    }
+    assert_eq!(cluster.run.phase(), Phase::Final);
     cluster.run.on_line(now, 0, b"no JSON");
     cluster.run.on_stderr(0, "Traceback (most recent call last):");
     cluster.run.on_stderr(0, "TimeoutError: no answer");

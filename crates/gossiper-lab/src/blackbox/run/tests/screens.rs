@@ -16,6 +16,8 @@ const ROUND: Duration = Duration::from_millis(1600);
 enum Design {
     /// Resends all unacknowledged values whenever a `broadcast` arrives, even from a peer.
     RetriesOnBroadcasts,
+    /// Resends them after four lines' time, and acknowledges only new values, so that its peers' retries never end.
+    IgnoresCopies,
     /// Resends them after each line's time, and stops reading its input after 8 s.
     HangsWithATimer,
     /// Sends its clients' values in rounds, and may confirm them only then.
@@ -49,6 +51,7 @@ impl Node {
         let value = body["message"].as_i64().unwrap();
         let is_new = self.memory.values.insert(value);
         let mut sent = vec![(src.to_owned(), reply(body, "broadcast_ok"))];
+        sent.retain(|_| is_new || self.design != Design::IgnoresCopies);
         if let Design::Rounds { confirms_late } = self.design {
             self.batch.push(json!(value));
             let late = sent.extract_if(.., |_| confirms_late);
@@ -73,7 +76,7 @@ impl Program for Node {
             self.inbox.push_back(serde_json::from_slice(line).unwrap());
         }
         // Only a slow handler keeps a storm small.
-        if self.design != Design::RetriesOnBroadcasts {
+        if !matches!(self.design, Design::RetriesOnBroadcasts | Design::IgnoresCopies) {
             self.next_tick = now;
         }
     }
@@ -87,8 +90,9 @@ impl Program for Node {
                 let update = json!({"type": "update", "messages": std::mem::take(&mut self.batch)});
                 sent.extend(self.memory.peers.iter().map(|peer| (peer.clone(), update.clone())));
                 sent.extend(self.memory.held.drain(..).map(|(_, answer)| answer));
-            } else if self.design == Design::HangsWithATimer {
-                self.next_round = now + HANDLER;
+            } else if self.design != Design::RetriesOnBroadcasts {
+                let lines = if self.design == Design::IgnoresCopies { 4 } else { 1 };
+                self.next_round = now + lines * HANDLER;
                 sent.extend(self.pending.values().cloned());
             }
         }
@@ -125,9 +129,11 @@ fn a_storm_is_no_hang_and_a_hang_with_a_timer_is_no_storm() {
         faults: plan(3, cut),
         ..config(3)
     };
-    let storm = screen(&finish(config.clone(), Design::RetriesOnBroadcasts));
-    assert!(says(&storm, "flood the network") && !says(&storm, "deadlock"), "{storm}");
-    assert!(says(&storm, "copy 2") && says(&storm, "brought no new value"), "{storm}");
+    for design in [Design::RetriesOnBroadcasts, Design::IgnoresCopies] {
+        let storm = screen(&finish(config.clone(), design));
+        assert!(says(&storm, "flood the network") && !says(&storm, "deadlock"), "{storm}");
+        assert!(says(&storm, "copy 2") && says(&storm, "brought no new value"), "{storm}");
+    }
     let finished = finish(config, Design::HangsWithATimer);
     let hang = screen(&finished);
     assert!(finished.0.figures.net.servers.messages > 20_000, "{:?}", finished.0.figures.net);
