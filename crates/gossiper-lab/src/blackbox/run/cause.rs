@@ -46,9 +46,9 @@ impl Run {
             // The run has ended for it, with a sentence of its own.
             return Vec::new();
         }
-        if !self.gives_advice() {
+        if self.is_explained_by_traceback(evidence) {
             return self
-                .hanging_texts(evidence.hanging)
+                .hanging_texts(evidence.hanging, "")
                 .into_iter()
                 .map(|it| Cause::new(it, None))
                 .collect();
@@ -72,7 +72,7 @@ impl Run {
             return vec![Cause::new(text, None)];
         }
         if !evidence.hanging.is_empty() {
-            let texts = self.hanging_texts(evidence.hanging).into_iter();
+            let texts = self.hanging_texts(evidence.hanging, FIND_THE_HANG).into_iter();
             return texts.map(|text| Cause::new(text, None)).collect();
         }
         // Errors and invalid answers explain themselves, and what follows from them.
@@ -162,7 +162,7 @@ impl Run {
     }
 
     /// A sentence about the nodes that answer nothing, or one for each type of request.
-    fn hanging_texts(&self, hanging: &[Hanging]) -> Vec<String> {
+    fn hanging_texts(&self, hanging: &[Hanging], advice: &str) -> Vec<String> {
         let of = |only: Option<&'static str>| {
             let nodes = || hanging.iter().filter(move |one| one.only == only);
             let (first, last) =
@@ -172,7 +172,6 @@ impl Run {
             let names: Vec<&str> = nodes().map(|one| &*self.config.nodes[one.node]).collect();
             let (hang, they) = if names.len() == 1 { ("hangs", "it") } else { ("hang", "they") };
             let nothing = only.map_or("nothing".to_owned(), |kind| format!("no `{kind}`"));
-            let advice = if self.gives_advice() { FIND_THE_HANG } else { "" };
             // Only the last node's time is true of all of them.
             let earliest = match time(first) == time(last) {
                 true => String::new(),

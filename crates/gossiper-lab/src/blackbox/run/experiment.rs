@@ -126,7 +126,7 @@ impl Run {
             .and_then(|it| it.rhythm.rounds(idle.mul_f64(nodes as f64 * ROUNDS_SHARE)));
         let hops: Vec<_> = (0..self.history.broadcasts()).map(|it| self.flow.hops(it)).collect();
         let mut traceback = Vec::new();
-        self.tell_traceback(&mut traceback);
+        self.tell_traceback(&mut traceback, self.has_dead_thread());
         let mut problems: Vec<String> = traceback.iter().map(ToString::to_string).collect();
         problems.extend(self.misconducts.list().first().map(ToString::to_string));
         problems.extend(self.missing_n0_text());

@@ -105,10 +105,10 @@ impl Run {
             reasons.insert(0, CIRCLING.into());
         }
         self.tell_cut(&mut judgement, &mut reasons);
-        self.tell_traceback(&mut reasons);
         if let Some(excused) = excused {
             (judgement.verdict, reasons) = (Verdict::Unknown, excused);
         }
+        self.tell_traceback(&mut reasons, self.is_explained_by_traceback(&evidence));
         reasons.extend(self.disturbance_text().map(Reason::from));
         if let Some(error) = journal_error {
             reasons.push(format!("net.jsonl is not complete: {error}.").into());

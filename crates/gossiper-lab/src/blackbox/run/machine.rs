@@ -81,7 +81,7 @@ impl Run {
     /// Why the run is undecided, if it has failures and the machine can explain all of them.
     pub(super) fn excuse(&self, judgement: &Judgement, evidence: &Evidence<'_>) -> Option<String> {
         let machine = &self.machine;
-        if machine.stalls.is_empty() || self.first_traceback.is_some() {
+        if machine.stalls.is_empty() || self.has_dead_thread() {
             return None;
         }
         let fails = |terms| {

@@ -125,7 +125,7 @@ impl Run {
             _ if flaw::lacks_line_break(&self.unfinished[node]) => {
                 format!(" It {}.", flaw::NO_LINE_BREAK)
             }
-            _ if has_tried || !self.gives_advice() => String::new(),
+            _ if has_tried || self.has_dead_thread() => String::new(),
             Asked::Init if self.phase == Phase::SetUp && answered > 0 => format!(
                 " {} did. This machine may be too slow to start all of them at once.",
                 text::counted(answered, "other node")

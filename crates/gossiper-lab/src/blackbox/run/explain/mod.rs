@@ -111,7 +111,6 @@ impl<'a> Examiner<'a> {
             candidate.compare(figures, Vec::new()).limits.iter().any(|limit| !limit.passed)
         };
         let is_needed = figures.valid == Verdict::Valid
-            && self.run.gives_advice()
             && Challenge::ALL.into_iter().filter(applies).any(is_missed);
         let per_op = figures.net.servers.msgs_per_op.filter(|_| is_needed);
         Explanation {
@@ -123,12 +122,15 @@ impl<'a> Examiner<'a> {
     /// Explains an invalid run, whose first reason names the value `example`.
     pub(super) fn failure(&self, evidence: &Evidence<'_>, example: Option<u32>) -> Explanation {
         let mut failure = self.choose_story(evidence, example);
-        if !self.run.gives_advice() {
+        let is_explained = self.run.is_explained_by_traceback(evidence);
+        if is_explained {
             failure.advice.clear();
             failure.facts.clear();
         }
-        // The first reason quotes the stderr of this node.
-        if let Some(node) = self.run.first_traceback {
+        // A reason quotes the stderr of this node.
+        if let Some((node, _)) = self.run.traceback()
+            && (is_explained || failure.log.lines.is_empty())
+        {
             failure.log =
                 Log { node: Some(self.traffic().name(node).to_owned()), lines: Vec::new() };
         }
@@ -184,7 +186,9 @@ impl Story {
                 &Topic::Loss { value, node } if self.loss == Some((value, node)) => continue,
                 _ => reason.text.clone(),
             };
-            if let Some(quote) = reason.quote.as_ref().filter(|_| place == 0) {
+            if let Some(quote) =
+                reason.quote.as_ref().filter(|_| place == 0 || self.log.lines.is_empty())
+            {
                 let lines = quote.lines.iter().filter(|line| !is_routine(line));
                 self.log.lines = lines.map(|line| clip(line, LINE_CHARS_MAX)).collect();
             }
