@@ -217,6 +217,18 @@ fn a_traceback_is_the_headline_and_shows_only_the_programs_frames() {
 }
 
 #[test]
+fn a_logged_traceback_does_not_replace_the_code_that_breaks_the_rule() {
+    let Some(python) = python() else { return };
+    let logs = "try: {}['peer']\nexcept KeyError: __import__('traceback').print_exc()\nK = 2\n";
+    let changes = [("K = 2\n", logs), (" if peer != source]", "]")];
+    let args = ["--task", "fanout", "--no-shrink", "--fail-fast", "--virtual"];
+    let (code, text) = check(&python, "examples/fanout.py", &changes, &args);
+    let (_, failure) = text.split_once("FAIL  fanout: ").unwrap_or_else(|| panic!("{text}"));
+    assert!(code == Some(1) && failure.contains("for peer in random.sample("), "{text}");
+    assert!(failure.contains("also wrote a traceback to stderr: KeyError"), "{text}");
+}
+
+#[test]
 fn a_failure_is_saved_with_its_trace_as_a_script_for_play() {
     let Some(python) = python() else { return };
     let folder = Folder::new();

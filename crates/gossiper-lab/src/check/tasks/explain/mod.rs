@@ -13,6 +13,8 @@ mod leads;
 mod log;
 mod story;
 
+use std::cmp::Reverse;
+
 use self::aliases::Aliases;
 use self::context::Context;
 use self::leads::Leads;
@@ -42,14 +44,15 @@ const JOURNEY_ROWS_MAX: usize = 10;
 pub(super) fn observe(subject: &Subject<'_>, run: &Run, rule: usize) -> Option<Run> {
     let observed = replay::with_code(subject, run, rule, &[])?;
     let breach = &run.breaches[&rule];
-    let foci = Leads::follow(&observed.trace, &breach.violation, crashed(&run.trace, breach)).foci;
+    let foci =
+        Leads::follow(&observed.trace, &breach.violation, crashed(&run.trace, breach, rule)).foci;
     let spans: Vec<_> = foci.iter().map(|it| it.span.id).collect();
     let needs_values = subject.fails_by(rule) && !spans.is_empty();
     let focused = needs_values.then(|| replay::with_code(subject, run, rule, &spans));
     focused.flatten().or(Some(observed))
 }
 
-/// The stderr that says most about a breach: one with a traceback, and then that of a node in its evidence.
+/// The stderr that says most about a breach: one with an uncaught error, one with any traceback, and then that of a node in its evidence.
 fn stderr<'a>(
     trace: &Trace,
     breach: &'a Breach,
@@ -60,13 +63,17 @@ fn stderr<'a>(
     let suspects: Vec<Node> = leads.chain(ends).flatten().collect();
     let logs = breach.stderr.iter().filter(|(_, it)| it.0.is_some() || !it.1.is_empty());
     let (&node, (traceback, lines)) = logs.min_by_key(|(node, (traceback, _))| {
-        (traceback.is_none(), suspects.iter().position(|it| it == *node).unwrap_or(usize::MAX))
+        let place = suspects.iter().position(|it| it == *node).unwrap_or(usize::MAX);
+        (Reverse(traceback.as_ref().map(Traceback::is_uncaught)), place)
     })?;
     Some((node, traceback.as_ref(), lines))
 }
 
-fn crashed<'a>(trace: &Trace, breach: &'a Breach) -> Option<(Node, &'a Traceback)> {
-    stderr(trace, breach).and_then(|(node, traceback, _)| Some((node, traceback?)))
+/// A traceback that explains the breach of a rule. An error that the node has only logged explains no more than a missing answer.
+fn crashed<'a>(trace: &Trace, breach: &'a Breach, rule: usize) -> Option<(Node, &'a Traceback)> {
+    let (node, traceback, _) = stderr(trace, breach)?;
+    let is_silent = rule == rules::CONDUCT || breach.violation.lacks_reply;
+    Some((node, traceback.filter(|it| it.is_uncaught() || is_silent)?))
 }
 
 /// Describes a run's breach of a rule. `draft` has the rule's name and the commands, which take rows too.
@@ -79,7 +86,7 @@ pub(super) fn breach(
     let (mut it, rule) = (draft, &rules::of(subject.task)[place]);
     let (trace, breach) = (&run.trace, &run.breaches[&place]);
     let (violation, fails) = (&breach.violation, subject.fails_by(place));
-    let crash = crashed(trace, breach).filter(|_| !rule.is_advice());
+    let crash = crashed(trace, breach, place).filter(|_| !rule.is_advice());
     let mut leads = Leads::follow(trace, violation, crash);
     it.set_reason(&violation.text);
     it.severity = if fails { Severity::Error } else { Severity::Note };
@@ -97,6 +104,9 @@ pub(super) fn breach(
         it.details = [&omission[..], &violation.notes, &leads.threads].concat();
         it.details
             .extend(busy_loop.map(|why| format!("In virtual time, gossiper saw that {why}.")));
+        if let Some((node, Some(Traceback { error, .. }), _)) = stderr(trace, breach) {
+            it.details.push(format!("{node} also wrote a traceback to stderr: {error}."));
+        }
         if let Some(&Lead::Timer(node, _)) = violation.leads.first()
             && rules::of_timer(subject.task) == Some(place)
         {
