@@ -47,11 +47,7 @@ impl Run {
             return Vec::new();
         }
         if self.is_explained_by_traceback(evidence) {
-            return self
-                .hanging_texts(evidence.hanging, "")
-                .into_iter()
-                .map(|it| Cause::new(it, None))
-                .collect();
+            return self.hanging_causes(evidence.hanging, "");
         }
         if let Some(cause) = self.restarted_ids_cause() {
             return vec![cause];
@@ -72,8 +68,7 @@ impl Run {
             return vec![Cause::new(text, None)];
         }
         if !evidence.hanging.is_empty() {
-            let texts = self.hanging_texts(evidence.hanging, FIND_THE_HANG).into_iter();
-            return texts.map(|text| Cause::new(text, None)).collect();
+            return self.hanging_causes(evidence.hanging, FIND_THE_HANG);
         }
         // Errors and invalid answers explain themselves, and what follows from them.
         let is_wrong = !self.errors.0.is_empty() || !self.misconducts.list().is_empty();
@@ -162,7 +157,7 @@ impl Run {
     }
 
     /// A sentence about the nodes that answer nothing, or one for each type of request.
-    fn hanging_texts(&self, hanging: &[Hanging], advice: &str) -> Vec<String> {
+    fn hanging_causes(&self, hanging: &[Hanging], advice: &str) -> Vec<Cause> {
         let of = |only: Option<&'static str>| {
             let nodes = || hanging.iter().filter(move |one| one.only == only);
             let (first, last) =
@@ -173,19 +168,15 @@ impl Run {
             let (hang, they) = if names.len() == 1 { ("hangs", "it") } else { ("hang", "they") };
             let nothing = only.map_or("nothing".to_owned(), |kind| format!("no `{kind}`"));
             // Only the last node's time is true of all of them.
-            let earliest = match time(first) == time(last) {
+            let (first_name, first, last) =
+                (&self.config.nodes[first.node], time(first), time(last));
+            let earliest = match first == last {
                 true => String::new(),
-                false => format!(
-                    ", and {} {nothing} after {}",
-                    self.config.nodes[first.node],
-                    time(first)
-                ),
+                false => format!(", and {first_name} {nothing} after {first}"),
             };
-            Some(format!(
-                "{} {hang}: {they} answered {nothing} after {}{earliest}.{advice}",
-                text::names(&names),
-                time(last),
-            ))
+            let names = text::names(&names);
+            let text = format!("{names} {hang}: {they} answered {nothing} after {last}{earliest}.");
+            Some(Cause::new(text + advice, None))
         };
         [None, Some("read"), Some("broadcast")].into_iter().filter_map(of).collect()
     }

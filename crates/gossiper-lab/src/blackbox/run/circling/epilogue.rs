@@ -32,7 +32,7 @@ impl Run {
             return;
         }
         for Envelope { from, to, payload, .. } in self.close_journal() {
-            self.send_unrecorded(self.now, from, to, payload);
+            self.send_unrecorded(from, to, payload);
         }
         (self.epilogue, self.phase) = (Some(epilogue), Phase::Final);
         self.begin_trials(suspects);
@@ -46,13 +46,8 @@ impl Run {
     /// The next event of the epilogue; `None` outside of it.
     pub(in crate::blackbox::run) fn next_in_epilogue(&self) -> Option<Instant> {
         let epilogue = self.epilogue.as_ref().filter(|_| self.phase != Phase::Over)?;
-        Some(
-            self.wire
-                .next_event()
-                .into_iter()
-                .fold(self.end_of(epilogue), Instant::min)
-                .max(epilogue.now),
-        )
+        let end = self.end_of(epilogue);
+        Some(self.wire.next_event().map_or(end, |next| next.min(end)).max(epilogue.now))
     }
 
     /// Lets everything happen that is due in the epilogue until `now`.
@@ -62,9 +57,7 @@ impl Run {
             let mut events = Vec::new();
             self.wire.advance(at, &mut events);
             for event in events {
-                if let Event::Message(event) = event {
-                    self.deliver_unrecorded(event);
-                }
+                self.deliver_unrecorded(event);
             }
             if self.epilogue.as_ref().is_some_and(|epilogue| self.end_of(epilogue) <= at) {
                 self.end_epilogue();
@@ -98,19 +91,13 @@ impl Run {
         }
     }
 
-    pub(super) fn send_unrecorded(
-        &mut self,
-        at: Instant,
-        from: Address,
-        to: Address,
-        message: Message,
-    ) {
-        let sent = self.wire.begin(at, from, to, message);
+    pub(super) fn send_unrecorded(&mut self, from: Address, to: Address, message: Message) {
+        let sent = self.wire.begin(self.trial_time(), from, to, message);
         self.wire.carry(sent, &Content::UNKNOWN);
     }
 
-    fn deliver_unrecorded(&mut self, event: MessageEvent<Message>) {
-        let MessageEvent { at, transition, envelope } = event;
+    fn deliver_unrecorded(&mut self, event: Event<Message>) {
+        let Event::Message(MessageEvent { at, transition, envelope }) = event else { return };
         if transition == Transition::Dropped(Cause::Overflow) {
             return self.end_epilogue();
         }

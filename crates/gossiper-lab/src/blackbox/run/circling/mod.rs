@@ -9,8 +9,9 @@
 //!
 //! Only copies that multiply or race can't wait so long, because their backlog would outlast any trial. They get an **early** trial
 //! as soon as they surge, pile up in the network, or keep a node from answering. A burst would vanish among so many copies, so the
-//! network first holds them back until the suspect is silent. If an early trial finds no circling, the recovery starts again, the
-//! results say that the figures may be distorted, and a challenge's limits allow for that.
+//! network first holds them back until the suspect is silent. A lock may silence a timer too, so a control without copies follows
+//! the bursts. If an early trial finds no circling, the recovery starts again, the results say that the figures may be distorted,
+//! and a challenge's limits allow for that.
 
 mod epilogue;
 mod suspects;
@@ -23,10 +24,10 @@ use gossiper_core::Instant;
 
 pub(super) use self::epilogue::Epilogue;
 use self::suspects::{Content, Link, SURGE, Suspect, Suspects};
-use self::trial::{BURST_MIN, Trial, answers_extra_copy, extra_copy};
+use self::trial::{BURST_MIN, LAPS, Trial, answers_extra_copy, extra_copy};
 use super::flow::Passage;
 use super::message::Message;
-use super::{Cut, Phase, Run};
+use super::{CLIENT_TIMEOUT, Cut, Phase, Run};
 use crate::network::Address;
 use crate::propagation::Spread;
 
@@ -41,7 +42,7 @@ const SILENCE: Duration = Duration::from_secs(1);
 const CIRCLE_HOPS_MAX: f64 = 6.0;
 /// The most early trials.
 const TRIALS_MAX: u32 = 3;
-/// The most messages that are held. With more, the early trial ends.
+/// The most messages that are held. Further repeats are dropped, because releasing so many would bury the nodes.
 const HELD_MAX: usize = 1 << 18;
 
 #[derive(Debug, Default)]
@@ -86,9 +87,7 @@ impl Circling {
     pub(super) fn next_due(&self) -> Option<Instant> {
         match &self.state {
             State::Holding { active, .. } => Some(*active + SILENCE),
-            State::Trying(trials) => {
-                Some(trials.iter().map(Trial::deadline).fold(Instant::START, Instant::max))
-            }
+            State::Trying(trials) => trials.iter().map(Trial::deadline).max(),
             State::Watching | State::Cleared | State::Circling => None,
         }
     }
@@ -103,11 +102,12 @@ impl Circling {
 impl Run {
     /// Watches a message between nodes whose fate is known, and starts an early trial if one is due.
     pub(super) fn watch_for_circling(&mut self, passage: &Passage<'_>, message: &Message) {
-        let (link, Some(at)) = ((passage.from, passage.to), passage.arrived) else { return };
-        let found = self.circling.suspects.on_delivery(link, message, passage.sent, at);
+        let Some(at) = passage.arrived else { return };
+        let found = self.circling.suspects.watch(passage, message);
         match &mut self.circling.state {
             State::Holding { suspect, received, active }
-                if link.1 == suspect.link.1 && Content::of(message) == Some(suspect.content) =>
+                if passage.to == suspect.link.1
+                    && Content::of(message) == Some(suspect.content) =>
             {
                 (*received, *active) = (at, at);
             }
@@ -123,7 +123,7 @@ impl Run {
 
     /// Whether there are so many copies that the trial can't wait for the epilogue.
     fn is_urgent(&self, suspect: &Suspect) -> bool {
-        let Suspect { link: (_, node), deliveries, interval, is_surge, is_piled, .. } = *suspect;
+        let Suspect { link: (_, node), deliveries, interval, is_dense, .. } = *suspect;
         let is_fast =
             deliveries >= SURGE && interval <= self.config.mean_latency(CIRCLE_HOPS_MAX, 0.0);
         let has_backlog = self.silences.unanswered_read(node).is_some_and(|(since, requests)| {
@@ -132,7 +132,7 @@ impl Run {
         // A node that was killed may need what it had before.
         matches!(self.phase, Phase::Main | Phase::Drain | Phase::Quiet)
             && self.kills[node] == 0
-            && (is_surge || is_fast || is_piled || has_backlog)
+            && (is_dense || is_fast || has_backlog)
     }
 
     /// Sends a message between nodes, unless a trial holds it back, or it answers an extra copy.
@@ -145,13 +145,12 @@ impl Run {
         let is_held = self.is_held(link, &message);
         if !is_held {
             self.pass(link, message.clone());
-        } else if self.epilogue.is_none() {
+        } else if self.epilogue.is_none() && self.circling.held.len() < HELD_MAX {
             self.circling.held.push((link, message.clone()));
             self.circling.disturbed.get_or_insert(self.now..self.now);
         }
         let now = self.trial_time();
         match &mut self.circling.state {
-            _ if self.circling.held.len() > HELD_MAX => self.end_trial(State::Cleared),
             State::Holding { suspect, received, active } => {
                 if link.0 == suspect.link.1 && Content::of(&message) == Some(suspect.content) {
                     *active = now;
@@ -163,11 +162,17 @@ impl Run {
             State::Trying(trials) => {
                 let mut trials = std::mem::take(trials);
                 for trial in &mut trials {
-                    let bursts = trial.on_send(link, &message, is_held, now).unwrap_or_default();
-                    if trial.is_proven() {
-                        return self.convict(&trial.suspect);
+                    let Some(bursts) = trial.on_send(link, &message, is_held, now) else {
+                        continue;
+                    };
+                    // The control outlasts the node's backlog, and any stall that its clients would survive.
+                    let control = now + BACKLOG_MAX..now + BACKLOG_MAX + CLIENT_TIMEOUT;
+                    match trial.laps() {
+                        ..LAPS => self.send_bursts(trial, bursts),
+                        LAPS if self.epilogue.is_some() => return self.convict(&trial.suspect),
+                        LAPS => trial.begin_control(link.0, control),
+                        _ => return self.end_trial(State::Cleared),
                     }
-                    bursts.into_iter().for_each(|(link, next)| self.send_burst(trial, link, next));
                 }
                 self.circling.state = State::Trying(trials);
             }
@@ -195,29 +200,34 @@ impl Run {
     fn begin_trials(&mut self, suspects: Vec<Suspect>) {
         let mut trials = Vec::new();
         for suspect in suspects {
-            // Before an early trial, the suspect's silence has shown that no timer is running.
+            // In an early trial, the circle itself has set the peak, so the control must rule out a timer.
             let peak_hz = self.circling.suspects.peak_hz(suspect.content);
             let timer_hz = if self.epilogue.is_some() { peak_hz } else { 0 };
-            let (link, message, nodes) =
-                (suspect.link, suspect.message.clone(), self.config.nodes.len());
+            let first = vec![(suspect.link, suspect.message.clone())];
+            let nodes = self.config.nodes.len();
             let Some(mut trial) = Trial::new(suspect, nodes, timer_hz) else { continue };
-            self.send_burst(&mut trial, link, message);
+            self.send_bursts(&mut trial, first);
             trials.push(trial);
         }
         self.circling.state = State::Trying(trials);
     }
 
-    fn send_burst(&mut self, trial: &mut Trial, link: Link, message: Message) {
-        if trial.expect(link.1, self.trial_time(), self.config.mean_latency(1.0, 0.0)) {
-            let copy = extra_copy(message);
-            (0..trial.burst).for_each(|_| self.pass(link, copy.clone()));
+    fn send_bursts(&mut self, trial: &mut Trial, bursts: Vec<(Link, Message)>) {
+        for (link, message) in bursts {
+            if trial.expect(link.1, self.trial_time(), self.config.mean_latency(1.0, 0.0)) {
+                let copy = extra_copy(message);
+                (0..trial.burst).for_each(|_| self.pass(link, copy.clone()));
+            }
         }
     }
 
-    /// The suspect of an early trial has fallen silent, or all bursts have died out. A fault may have swallowed them.
+    /// The suspect of an early trial has fallen silent, the control is over, or all bursts have died out, perhaps in a fault.
     pub(super) fn on_trial_due(&mut self) {
         match &self.circling.state {
             State::Holding { suspect, .. } => self.begin_trials(vec![suspect.clone()]),
+            State::Trying(trials) if trials[0].laps() == LAPS => {
+                self.convict(&trials[0].suspect.clone())
+            }
             _ => self.end_trial(State::Watching),
         }
     }
@@ -253,8 +263,8 @@ impl Run {
     /// Puts a message on the network. In the epilogue, no figure counts it.
     fn pass(&mut self, (from, to): Link, message: Message) {
         let (from, to) = (Address::Node(from), Address::Node(to));
-        match &self.epilogue {
-            Some(epilogue) => self.send_unrecorded(epilogue.now, from, to, message),
+        match self.epilogue {
+            Some(_) => self.send_unrecorded(from, to, message),
             None => self.send(from, to, message),
         }
     }

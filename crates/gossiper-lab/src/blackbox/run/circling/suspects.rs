@@ -7,6 +7,7 @@ use std::time::Duration;
 use gossiper_core::Instant;
 
 use crate::dialect::Shape;
+use crate::run::flow::Passage;
 use crate::run::message::Message;
 
 /// A link is suspect when this many contents have each returned to it this often, after others. Nodes that send their
@@ -19,6 +20,8 @@ const SURGE_INTERVAL: Duration = Duration::from_millis(5);
 /// Copies pile up if this many of one content are in flight on one link. A node that waits for its answers has one there,
 /// and one more for each timeout.
 const PILE: u32 = 8;
+/// A pile of this size is a surge too. Copies that multiply over hundreds of links reach it long before a link has carried [`SURGE`].
+const SURGE_PILE: u32 = 32;
 /// The pairs of a link and a content that are remembered. Further pairs are never suspect.
 const CONTENTS_MAX: usize = 1 << 18;
 /// The shapes of messages that each get a trial in the epilogue.
@@ -54,8 +57,8 @@ pub(super) struct Suspect {
     pub(super) deliveries: u32,
     /// The mean time between two deliveries.
     pub(super) interval: Duration,
-    pub(super) is_surge: bool,
-    pub(super) is_piled: bool,
+    /// Whether the copies surge or pile up.
+    pub(super) is_dense: bool,
 }
 
 /// The deliveries of one content on one link.
@@ -108,13 +111,8 @@ impl Suspects {
         sends.map(|(_, sends)| sends.peak_hz).max().unwrap_or(0)
     }
 
-    pub(super) fn on_delivery(
-        &mut self,
-        link: Link,
-        message: &Message,
-        sent: Instant,
-        at: Instant,
-    ) -> Option<Suspect> {
+    pub(super) fn watch(&mut self, passage: &Passage<'_>, message: &Message) -> Option<Suspect> {
+        let (link, at) = ((passage.from, passage.to), passage.arrived?);
         let content = Content::of(message)?;
         if self.deliveries.len() >= CONTENTS_MAX && !self.has_delivered(link, content) {
             return None;
@@ -132,20 +130,20 @@ impl Suspects {
             seen.returns += 1;
             state.returning += u32::from(seen.returns == RETURNS_MIN);
         }
-        if sent >= seen.pile_until {
+        if passage.sent >= seen.pile_until {
             (seen.pile, seen.pile_until) = (0, at);
         }
         seen.pile += 1;
         let interval = (at - seen.first) / seen.count;
-        let is_surge = seen.count >= SURGE && interval <= SURGE_INTERVAL;
+        let is_surge = seen.count >= SURGE && interval <= SURGE_INTERVAL || seen.pile >= SURGE_PILE;
         let keeps_returning = seen.returns >= RETURNS_MIN && state.returning >= CONTENTS_MIN;
         let passed_on = self.sends.get(&(link.1, content))?.count;
         if !(is_surge || keeps_returning) || passed_on < RETURNS_MIN {
             return None;
         }
-        let (message, deliveries, is_piled) = (message.clone(), seen.count, seen.pile >= PILE);
-        let shape = message.reading.shape;
-        let suspect = Suspect { link, message, content, deliveries, interval, is_surge, is_piled };
+        let (shape, is_dense) = (message.reading.shape, is_surge || seen.pile >= PILE);
+        let (message, deliveries) = (message.clone(), seen.count);
+        let suspect = Suspect { link, message, content, deliveries, interval, is_dense };
         let most = self.remembered.get(&shape).map(|&(most, _)| most);
         if most.map_or(self.remembered.len() < SHAPES_MAX, |most| passed_on > most) {
             self.remembered.insert(shape, (passed_on, suspect.clone()));

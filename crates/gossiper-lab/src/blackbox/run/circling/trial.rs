@@ -2,9 +2,10 @@
 //!
 //! The suspect gets a burst of copies. A timer goes on as before, but a node that forwards every copy sends that many more. Its
 //! receivers then get a burst of what it has sent, and so on. A burst dies out at a timer, at a node that only answers, and at the
-//! leaves of a tree. If one node has forwarded several bursts, the values circle. No silence counts against a node.
+//! leaves of a tree. If one node has forwarded several bursts, the values circle. Silence alone proves nothing.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use gossiper_core::Instant;
@@ -20,14 +21,15 @@ pub(super) const BURST_MIN: u32 = 64;
 /// A timer that would need a larger burst gets no trial.
 const BURST_MAX: u32 = 1 << 14;
 /// The bursts that one node must forward. A handshake or a small hop limit ends a burst earlier.
-const LAPS: u32 = 4;
+pub(super) const LAPS: u32 = 4;
 /// The `msg_id` of all extra copies. It is arbitrary, and fits into 32 bits.
 const EXTRA_ID: u32 = 2_147_480_113;
 
 /// What a node has sent since its burst was sent to it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Reaction {
-    deadline: Instant,
+    /// The time in which its sends count.
+    window: Range<Instant>,
     /// Its sends of the content, without those that a timer explains.
     surplus: u32,
     /// For each receiver, the number of those sends, and the last one.
@@ -52,8 +54,9 @@ impl Trial {
         (burst <= BURST_MAX).then_some(Self { suspect, burst, reactions, laps })
     }
 
-    pub(super) fn is_proven(&self) -> bool {
-        self.laps.values().any(|&laps| laps >= LAPS)
+    /// The most bursts that one node has forwarded.
+    pub(super) fn laps(&self) -> u32 {
+        self.laps.values().copied().max().unwrap_or(0)
     }
 
     /// Whether the next bursts stand in for this message. If forwarded copies passed too, each hop would add a burst to them.
@@ -63,20 +66,21 @@ impl Trial {
 
     /// When the burst has died out, unless a node forwards it before.
     pub(super) fn deadline(&self) -> Instant {
-        self.reactions.values().map(|reaction| reaction.deadline).max().unwrap_or_default()
+        self.reactions.values().map(|reaction| reaction.window.end).max().unwrap_or_default()
     }
 
     /// Starts to watch a node. Returns whether it needs a burst, because it isn't busy with an earlier burst.
     pub(super) fn expect(&mut self, node: usize, now: Instant, latency: Duration) -> bool {
-        self.reactions.retain(|_, reaction| reaction.deadline > now);
+        self.reactions.retain(|_, reaction| reaction.window.end > now);
         let is_idle = !self.reactions.contains_key(&node);
-        let deadline = now + latency + PATIENCE;
-        self.reactions.entry(node).or_insert(Reaction {
-            deadline,
-            surplus: 0,
-            sent: BTreeMap::new(),
-        });
+        let window = now..now + latency + PATIENCE;
+        self.reactions.entry(node).or_insert(Reaction { window, ..Reaction::default() });
         is_idle
+    }
+
+    /// Watches only this node, which gets no further burst. If it still completes a lap, its timer has caused the laps.
+    pub(super) fn begin_control(&mut self, node: usize, window: Range<Instant>) {
+        self.reactions = [(node, Reaction { window, ..Reaction::default() })].into();
     }
 
     /// A node sends a message. If the node has now forwarded its burst, returns the links and messages of the next bursts.
@@ -87,7 +91,7 @@ impl Trial {
         is_held: bool,
         now: Instant,
     ) -> Option<Vec<(Link, Message)>> {
-        let reaction = self.reactions.get_mut(&from).filter(|reaction| now < reaction.deadline)?;
+        let reaction = self.reactions.get_mut(&from).filter(|it| it.window.contains(&now))?;
         if Content::of(message) != Some(self.suspect.content) {
             // No node gets the copies that are held, so this repeat comes from a timer.
             reaction.surplus = reaction.surplus.saturating_sub(is_held.into());

@@ -4,6 +4,7 @@
 //! The twin of a sound node also forwards every copy, and fails.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::atomic::AtomicBool;
 
 use super::*;
@@ -301,11 +302,21 @@ fn pick<T: Copy, const N: usize>(random: &mut Stream, mut choices: [T; N]) -> T 
 
 #[test]
 fn a_sound_node_has_the_same_results_whether_or_not_its_values_are_readable() {
+    compare_with_hidden_values(0..16);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_a_sound_node_has_the_same_results_whether_or_not_its_values_are_readable() {
+    compare_with_hidden_values(16..48);
+}
+
+fn compare_with_hidden_values(seeds: Range<u64>) {
     let threads = [Threads::One, Threads::PerPeer, Threads::PerValue, Threads::PerPeerAndValue];
     let waits = [Waits::Never, Waits::ForEachAnswer, Waits::InAWindow, Waits::WithBackoff];
     let cut = r#"[{"at_ms":500,"start":"partition","shape":"one","side":[0]},{"at_ms":1500,"stop":"all"}]"#;
     let mut tried = 0;
-    for seed in 0..16 {
+    for seed in seeds.clone() {
         let random = &mut Stream::new(seed, "design");
         let design = Design {
             threads: threads[seed as usize % 4],
@@ -327,9 +338,9 @@ fn a_sound_node_has_the_same_results_whether_or_not_its_values_are_readable() {
         };
         assert_eq!(measured(plain), measured(hidden), "{case}");
         assert!(overtime <= Duration::from_secs(15), "{case}: {overtime:?}");
-        tried += u32::from(overtime >= Duration::from_secs(3));
+        tried += usize::from(overtime >= Duration::from_secs(3));
     }
-    assert!(tried >= 10, "only {tried} nodes were suspected");
+    assert!(8 * tried >= 5 * seeds.count(), "only {tried} nodes were suspected");
 }
 
 /// A sound design, and a small cluster with a circle.
@@ -425,6 +436,49 @@ fn a_sound_node_that_surges_gets_its_whole_recovery_and_a_word_about_its_figures
         let recovery_ms = results.phases_ms.last_reads.unwrap() - 1000.0 * released_s;
         assert!(recovery_ms >= 950.0, "{word:?}: {:?}", results.phases_ms);
     }
+}
+
+/// A fast timer gets an early trial. Its node waits under the lock for a peer that is cut off, so the timer falls silent,
+/// and resumes during the bursts.
+fn judge_fast_timer_with_a_lock(seed: u64) {
+    let random = &mut Stream::new(seed, "design");
+    let design = Design {
+        waits: Waits::OnlyForTheState,
+        timeout_ms: pick(random, [1200, 2000, 4000]),
+        pause_ms: 2,
+        repeats_one: true,
+        state_pause_ms: Some(pick(random, [1000, 1500])),
+        shares_lock: true,
+        ..LOOP
+    };
+    let cut = r#"[{"at_ms":0,"start":"partition","shape":"one","side":[0]}]"#;
+    let config = RunConfig {
+        seed,
+        topology: Topology::Total,
+        time_limit: Duration::from_secs(10),
+        quiet: Some(Duration::from_secs(1)),
+        rate_hz: 2.0,
+        faults: plan(3, cut),
+        ..small(3, 0)
+    };
+    let (results, _) = run(&config, design, 0);
+    let case = format!("seed {seed}, {design:?}: {:#?}", results.reasons);
+    assert!(!is_told_of_circling(&results), "{case}");
+    if results.figures.valid != Verdict::Valid {
+        assert_eq!(run(&config, design, HIDDEN).0.figures.valid, results.figures.valid, "{case}");
+    }
+}
+
+#[test]
+fn a_fast_timer_with_a_lock_survives_an_early_trial() {
+    // With this seed, only the control clears the nodes.
+    judge_fast_timer_with_a_lock(5);
+}
+
+#[test]
+#[ignore = ".ci/slow runs it"]
+fn slow_a_fast_timer_with_a_lock_survives_an_early_trial() {
+    (0..10).for_each(judge_fast_timer_with_a_lock);
 }
 
 #[test]
