@@ -10,10 +10,8 @@ use crate::dialect::Shape;
 use crate::run::flow::Passage;
 use crate::run::message::Message;
 
-/// A link is suspect when this many contents have each returned to it this often, after others. Nodes that send their
-/// whole state don't return to an old state, so only a surge makes them suspect.
-const CONTENTS_MIN: u32 = 3;
-const RETURNS_MIN: u32 = 8;
+/// A content is suspect after this many deliveries on one link, unless it may be its sender's whole state.
+const REPEATS_MIN: u32 = 8;
 /// In a surge, a link has carried one content this often, at most this far apart on average.
 pub(super) const SURGE: u32 = 256;
 const SURGE_INTERVAL: Duration = Duration::from_millis(5);
@@ -66,8 +64,8 @@ pub(super) struct Suspect {
 struct Deliveries {
     first: Instant,
     count: u32,
-    /// Those that came after another content, apart from the first.
-    returns: u32,
+    /// Whether it had more values than all earlier messages of its type, as a node's whole state has.
+    is_state: bool,
     /// The number of copies that were in flight together until this time.
     pile: u32,
     pile_until: Instant,
@@ -82,18 +80,12 @@ struct Sends {
     peak_hz: u32,
 }
 
-#[derive(Debug)]
-struct LinkState {
-    last: Content,
-    /// The number of contents that have returned often enough.
-    returning: u32,
-}
-
 /// The contents that each link has delivered.
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
     deliveries: HashMap<(Link, Content), Deliveries>,
-    links: HashMap<Link, LinkState>,
+    /// The most values that a link has carried in one message of a type.
+    longest: HashMap<(Link, u16), usize>,
     sends: HashMap<(usize, Content), Sends>,
     /// For each shape of messages, the suspect that has sent its content most often, with that number. So the messages of a
     /// timer don't hide those that circle, and a leaf beside the circle isn't chosen.
@@ -122,32 +114,31 @@ impl Suspects {
         let is_same_second = std::mem::replace(&mut sends.second, second) == second;
         sends.in_second = if is_same_second { sends.in_second + 1 } else { 1 };
         (sends.count, sends.peak_hz) = (sends.count + 1, sends.peak_hz.max(sends.in_second));
-        let state = self.links.entry(link).or_insert(LinkState { last: content, returning: 0 });
-        let fresh = Deliveries { first: at, count: 0, returns: 0, pile: 0, pile_until: at };
+        let (len, longest) =
+            (message.reading.values.len(), self.longest.entry((link, content.kind)).or_default());
+        let is_state = len > std::mem::replace(longest, len.max(*longest));
+        let fresh = Deliveries { first: at, count: 0, is_state, pile: 0, pile_until: at };
         let seen = self.deliveries.entry((link, content)).or_insert(fresh);
         seen.count += 1;
-        if std::mem::replace(&mut state.last, content) != content && seen.count > 1 {
-            seen.returns += 1;
-            state.returning += u32::from(seen.returns == RETURNS_MIN);
-        }
         if passage.sent >= seen.pile_until {
             (seen.pile, seen.pile_until) = (0, at);
         }
         seen.pile += 1;
         let interval = (at - seen.first) / seen.count;
         let is_surge = seen.count >= SURGE && interval <= SURGE_INTERVAL || seen.pile >= SURGE_PILE;
-        let keeps_returning = seen.returns >= RETURNS_MIN && state.returning >= CONTENTS_MIN;
+        let keeps_returning = seen.count > REPEATS_MIN && !seen.is_state;
+        let (shape, is_dense) = (message.reading.shape, is_surge || seen.pile >= PILE);
         let passed_on = self.sends.get(&(link.1, content))?.count;
-        if !(is_surge || keeps_returning) || passed_on < RETURNS_MIN {
+        if !(is_dense || keeps_returning) || passed_on < REPEATS_MIN {
             return None;
         }
-        let (shape, is_dense) = (message.reading.shape, is_surge || seen.pile >= PILE);
         let (message, deliveries) = (message.clone(), seen.count);
         let suspect = Suspect { link, message, content, deliveries, interval, is_dense };
         let most = self.remembered.get(&shape).map(|&(most, _)| most);
         if most.map_or(self.remembered.len() < SHAPES_MAX, |most| passed_on > most) {
             self.remembered.insert(shape, (passed_on, suspect.clone()));
         }
-        Some(suspect)
+        // A fast timer piles up its state, too, so only a surge justifies an early trial of a state.
+        (is_surge || keeps_returning).then_some(suspect)
     }
 }

@@ -556,6 +556,34 @@ fn forwarded_copies_fail_however_they_circle() {
     }
 }
 
+/// Like [`straight`], but the first node that gets a broadcast also starts a game: it sends a `ball` that every receiver returns.
+fn with_ball(memory: &mut Memory, src: &str, body: &Value, ball: Value) -> Vec<(String, Value)> {
+    let ball = json!({"type": "ball", "all": ball});
+    if body["type"] == "ball" {
+        return vec![(src.to_owned(), ball)];
+    }
+    let mut out = straight(memory, src, body);
+    if body["type"] == "broadcast" && src.starts_with('c') {
+        out.push((memory.peers[0].clone(), ball));
+    }
+    out
+}
+
+#[test]
+fn a_single_value_or_the_whole_state_can_circle_too() {
+    let only_five: Behavior =
+        |memory, src, body| match body["type"] == "ball" && body["all"] != json!([5]) {
+            true => Vec::new(),
+            false if body["type"] == "ball" => with_ball(memory, src, body, json!([5])),
+            false => with_ball(memory, src, body, json!([body["message"]])),
+        };
+    let state: Behavior = |memory, src, body| with_ball(memory, src, body, json!(memory.values));
+    for behavior in [only_five, state] {
+        let (results, ..) = play(RunConfig { rate_hz: 20.0, ..small(2, 100) }, behavior);
+        assert!(is_told_of_circling(&results), "{:#?}", results.reasons);
+    }
+}
+
 #[test]
 fn nothing_that_a_node_does_after_the_final_reads_counts() {
     let mut cluster = Cluster::new(small(2, 50), |memory, src, body| {
