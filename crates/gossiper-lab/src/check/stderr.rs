@@ -25,8 +25,6 @@ pub(super) struct Stderr<T = ()> {
     /// The backtrace of Rust that follows the last of the `lines`.
     backtrace: Vec<String>,
     tracebacks: Detector,
-    /// The first exception that has ended a thread or a task, with its number among the tracebacks.
-    uncaught: Option<(usize, Traceback)>,
     error_of_main: Option<Traceback>,
 }
 
@@ -41,13 +39,6 @@ impl<T> Stderr<T> {
         let end = (0..=line.len().min(LINE_BYTES_MAX)).rfind(|&it| line.is_char_boundary(it));
         line.truncate(line[..end.unwrap_or(0)].trim_end().len());
         self.tracebacks.push(&line);
-        let number = self.tracebacks.count();
-        if self.uncaught.as_ref().is_none_or(|it| it.0 == number)
-            && let Some(last) = self.tracebacks.last().filter(|it| it.is_uncaught())
-            && self.uncaught.as_ref().is_none_or(|it| it.1 != *last)
-        {
-            self.uncaught = Some((number, last.clone()));
-        }
         // The host has asked for Rust's backtraces, so they are no part of the node's log.
         if rust::begins_backtrace(&line) || !self.backtrace.is_empty() && rust::is_frame(&line) {
             if self.backtrace.len() < ERROR_LINES_MAX {
@@ -68,8 +59,7 @@ impl<T> Stderr<T> {
 
     /// Looks for the error of Rust's `main`, if the process at this place has ended as it does after such an error.
     pub(super) fn on_ended(&mut self, host: &Host, place: usize) {
-        if self.uncaught.is_none() && host.exit_status(place).is_some_and(|it| it.code() == Some(1))
-        {
+        if host.exit_status(place).is_some_and(|it| it.code() == Some(1)) {
             let is_rust = Language::of(host.program().command()) == Language::Rust;
             let error =
                 rust::error_of_main(&[self.tail(ERROR_LINES_MAX), self.backtrace.clone()].concat());
@@ -94,8 +84,8 @@ impl<T> Stderr<T> {
 
     /// The first exception that has ended a thread or a task, or else the error of `main`, or else the first traceback.
     pub(super) fn traceback(&self) -> Option<Traceback> {
-        let fatal = self.uncaught.as_ref().map(|it| &it.1).or(self.error_of_main.as_ref());
-        fatal.or(self.tracebacks.first()).cloned()
+        let worst = self.tracebacks.worst();
+        worst.filter(|it| it.is_uncaught()).or(self.error_of_main.as_ref()).or(worst).cloned()
     }
 
     /// The lines that are kept, each with its time.

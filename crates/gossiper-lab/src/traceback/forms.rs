@@ -30,13 +30,15 @@ pub(super) const SHORTAGES: [&str; 8] = [
 ];
 /// With these lines, asyncio introduces the traceback of a task or a callback that has ended.
 const ASYNCIO: [&str; 2] = ["Task exception was never retrieved", "Exception in callback "];
+/// With this line, Ruby introduces the error of a thread that has ended.
+const RUBY_THREAD: &str = "#<Thread:";
 
 /// Whether the first line of a traceback says that a thread or a task has ended.
 pub(super) fn ends_thread(line: &str) -> bool {
     line.starts_with("Exception in thread ")
         || line.starts_with("thread '")
         || ASYNCIO.iter().any(|it| line.contains(it))
-        || is_ruby_error(line)
+        || line.starts_with(RUBY_THREAD)
 }
 
 /// How a line begins a traceback.
@@ -74,11 +76,12 @@ pub(super) fn opening(line: &str, recent: &[String]) -> Option<Opening> {
     } else if (is_rust
         && (line.contains(" panicked at ") || line.ends_with("overflowed its stack")))
         || HEADERS.iter().any(|header| line.starts_with(header))
-        || is_ruby_error(line)
         || is_elixir_error(line)
         || (line.contains(": Assertion `") && line.ends_with("' failed."))
     {
         here(0, State::Frames)
+    } else if is_ruby_error(line) {
+        here(usize::from(back(|it| it.starts_with(RUBY_THREAD)) == Some(1)), State::Frames)
     } else if is_goroutine(line) {
         above(back(|it| it.contains("panic") || it.starts_with("fatal error: "))?)
     } else if is_at_frame(line) || line == "stack traceback:" {

@@ -113,6 +113,8 @@ pub struct Detector {
     first: Option<Traceback>,
     /// The latest traceback, if there is more than one.
     later: Option<Traceback>,
+    /// The earliest uncaught one between those two.
+    uncaught: Option<Traceback>,
     count: usize,
 }
 
@@ -125,6 +127,15 @@ impl Detector {
     /// The latest traceback.
     pub fn last(&self) -> Option<&Traceback> {
         self.later.as_ref().or(self.first.as_ref())
+    }
+
+    /// The first traceback that has ended a thread or a task, or else the first one.
+    pub(crate) fn worst(&self) -> Option<&Traceback> {
+        self.first
+            .iter()
+            .chain(&self.uncaught)
+            .chain(&self.later)
+            .min_by_key(|it| !it.is_uncaught())
     }
 
     /// The number of tracebacks so far.
@@ -157,6 +168,7 @@ impl Detector {
         before.iter().filter(|line| !line.trim().is_empty()).for_each(|line| traceback.add(line));
         traceback.add(line);
         traceback.name(error_before.map_or(line, |back| &recent[recent.len() - back]));
+        self.uncaught = self.uncaught.take().or(self.later.take_if(|it| it.is_uncaught()));
         *(if self.count == 0 { &mut self.first } else { &mut self.later }) = Some(traceback);
         self.message.clear();
         self.count += 1;

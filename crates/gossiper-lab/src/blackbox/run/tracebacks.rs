@@ -38,11 +38,8 @@ impl Run {
     /// A traceback that has ended a thread or a task, or else the run's first traceback, with its node.
     pub(super) fn traceback(&self) -> Option<(usize, &Traceback)> {
         let nodes = self.first_traceback.into_iter().chain(0..self.stderr.len());
-        let of = |node: usize| {
-            let tracebacks = self.stderr[node].first().into_iter().chain(self.stderr[node].last());
-            tracebacks.map(move |traceback| (node, traceback))
-        };
-        nodes.flat_map(of).min_by_key(|(_, traceback)| !traceback.is_uncaught())
+        let tracebacks = nodes.filter_map(|node| Some((node, self.stderr[node].worst()?)));
+        tracebacks.min_by_key(|(_, traceback)| !traceback.is_uncaught())
     }
 
     /// Whether a node has lost a thread or a task. A main thread's traceback looks like a logged one, so it counts only if a
@@ -59,7 +56,12 @@ impl Run {
             [] => self.messages_dropped() > 0 || self.is_flooded(evidence.spreads),
             _ => self.is_storm(evidence),
         };
-        self.has_dead_thread() && !has_other_cause
+        // After its main thread has died, Python waits for the other threads, so the node seems to hang.
+        let has_lost_main = self.traceback().is_some_and(|(node, traceback)| {
+            evidence.hanging.iter().any(|it| it.node == node)
+                && traceback.lines.iter().any(|line| line.ends_with(", in <module>"))
+        });
+        (self.has_dead_thread() || has_lost_main) && !has_other_cause
     }
 
     /// Puts the traceback before all other reasons if it explains the failure, and otherwise behind the first reason.

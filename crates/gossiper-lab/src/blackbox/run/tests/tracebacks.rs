@@ -80,6 +80,39 @@ fn the_traceback_of_a_dead_thread_is_preferred_to_a_logged_one() {
 }
 
 #[test]
+fn the_traceback_of_a_dead_thread_survives_among_logged_ones() {
+    let ruby = "node.rb:3:in `tick': divided by 0 (ZeroDivisionError)";
+    let ruby_thread =
+        "#<Thread:0x5580 node.rb:2 run> terminated with exception (report_on_exception is true):\n";
+    for (introduction, traceback) in [(UNCAUGHT, TRACEBACK), (ruby_thread, ruby)] {
+        let mut cluster = Cluster::new(config(1), straight);
+        for introduction in ["", "", introduction, "", ""] {
+            let text = format!("{introduction}{traceback}");
+            text.lines().for_each(|line| cluster.run.on_stderr(0, line));
+        }
+        cluster.play_until(Instant(u64::MAX));
+        let first = cluster.finish().0.reasons.remove(0);
+        assert!(first.ends_with(&format!("{introduction}{traceback}")), "{first}");
+    }
+}
+
+#[test]
+fn a_dead_main_thread_explains_why_its_node_hangs() {
+    let hanging: Behavior = |memory, src, body| match memory.now > Instant(4_000_000_000) {
+        true => Vec::new(),
+        false => straight(memory, src, body),
+    };
+    for (behavior, is_cause) in [(hanging, true), (straight, false)] {
+        let mut cluster = Cluster::new(config(3), behavior);
+        let traceback = TRACEBACK.replace("timer", "<module>");
+        traceback.lines().for_each(|line| cluster.run.on_stderr(1, line));
+        cluster.play_until(Instant(u64::MAX));
+        let reasons = cluster.finish().0.reasons;
+        assert_eq!(reasons[0].contains("Fix that error first"), is_cause, "{reasons:#?}");
+    }
+}
+
+#[test]
 fn the_error_of_one_node_is_not_said_of_another() {
     let mut cluster = Cluster::new(config(2), straight);
     for (node, text) in [TRACEBACK.to_owned(), TRACEBACK.replace("Key", "Name")].iter().enumerate()
