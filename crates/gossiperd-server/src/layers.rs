@@ -7,7 +7,17 @@ use std::path::{Path, PathBuf};
 
 /// The top-level modules on each floor, from the bottom up. The modules of one floor don't know each other.
 const FLOORS: [&[&str]; 10] = [
-    &["currency", "memory", "outage", "patterns", "redis_counters", "refusal", "secret", "turns"],
+    &[
+        "currency",
+        "essential",
+        "memory",
+        "outage",
+        "patterns",
+        "redis_counters",
+        "refusal",
+        "secret",
+        "turns",
+    ],
     &["headers", "lifecycle", "page", "rollout", "tls", "tokens"],
     &["origins", "starting"],
     &["cli"],

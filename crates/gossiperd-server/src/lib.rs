@@ -15,7 +15,7 @@
 //!  cli                                         the flags
 //!  origins, starting                           answers that need no node
 //!  headers, lifecycle, page, rollout, tls, tokens
-//!  currency, memory, outage, patterns, redis_counters, refusal, secret, turns
+//!  currency, essential, memory, outage, patterns, redis_counters, refusal, secret, turns
 //! ```
 //!
 //! This crate is internal to `gossiperd`. Its interface can change in any version.

@@ -388,6 +388,7 @@ async fn a_peer_that_does_not_read_loses_packets_but_not_the_member_list() {
             Input::Member(Event::Known(NodeId(3))) => knows_c = true,
             // If b and c both dial, one connection replaces the other.
             Input::Member(Event::Up(NodeId(3)) | Event::Down(NodeId(3))) => {}
+            Input::Member(Event::TakesShortcuts(_)) | Input::Arriving { .. } => {}
             event => panic!("{event:?}"),
         }
     }
