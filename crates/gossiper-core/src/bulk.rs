@@ -47,7 +47,7 @@ const FAILED: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(6);
 /// How many of a link's large values the node considers at once, the oldest first.
 const VALUES_MAX: usize = 64;
 
-/// A packet of which only a part has arrived.
+/// A packet of which only a part has arrived, so `arrived` is less than `len`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Unfinished {
     /// The bytes that have arrived.

@@ -25,7 +25,7 @@ pub(super) const LAPS: u32 = 4;
 /// The `msg_id` of all extra copies. It is arbitrary, and fits into 32 bits.
 const EXTRA_ID: u32 = 2_147_480_113;
 
-/// What a node has sent since its burst was sent to it.
+/// The messages that a node has sent in answer to its burst.
 #[derive(Debug, Default)]
 struct Reaction {
     /// The time in which its sends count.
