@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::bulk::RELAYED_INTERVAL;
-use crate::link::{Link, Pace};
+use crate::link::{Link, Oldest, Pace};
 use crate::node::Node;
 use crate::overlay::{LARGE, View as _};
 use crate::store::ValueIx;
@@ -128,9 +128,8 @@ impl Node {
     /// node's other links keep up.
     pub(crate) fn relieve(&mut self, relay: NodeId, values: &[ValueIx], is_only_slow_link: bool) {
         let Some(link) = self.links.get(&relay) else { return };
-        let Some(pace) = self.present_pace(link, usize::MAX).max(self.expected_pace(link)) else {
-            return;
-        };
+        let present = self.late_frame(link).map(|it| link.pace_until(self.now, it.since, it.bytes));
+        let Some(pace) = present.max(self.expected_pace(link)) else { return };
         let mut by_child = BTreeMap::<_, Vec<_>>::new();
         for &value in values {
             for child in self.left_to(relay, value) {
@@ -153,8 +152,12 @@ impl Node {
     /// The pace counts only the bytes that have `arrived`. A relay shares its bandwidth among its children, so its
     /// whole frame would take several time-outs to prove it slow.
     pub(crate) fn report_slow(&mut self, to: NodeId, values: &[ValueIx], arrived: usize) {
-        let pace = self.links.get(&to).and_then(|link| self.present_pace(link, arrived));
-        let Some(Pace(pace)) = pace else { return };
+        let Some(link) = self.links.get(&to) else { return };
+        let Some(frame) = self.late_frame(link) else { return };
+        // After a lost datagram, a stream stalls, and would seem far slower than it is. This minimum cancels the origin's factor,
+        // so the origin steps in only after the relay has spent more time on a copy than the origin needs for one.
+        let least = frame.bytes.div_ceil(FASTER_THAN_SENDER as usize);
+        let Pace(pace) = link.pace_until(self.now, frame.since, arrived.clamp(least, frame.bytes));
         let mut reports = BTreeMap::<_, Vec<_>>::new();
         for &value in values {
             let Some((id, tree)) = self.id_of(value).zip(self.own_tree(value)) else { continue };
@@ -227,14 +230,9 @@ impl Node {
         }
     }
 
-    /// The pace of a link's oldest frame if up to `arrived` of its bytes are there, once it has taken a whole time-out.
-    fn present_pace(&self, link: &Link, arrived: usize) -> Option<Pace> {
-        let frame = link.oldest_frame()?;
-        let is_late = self.now - frame.sent >= self.config.ack_timeout;
-        // After a lost datagram, a stream stalls, and would seem far slower than it is. With this minimum, an origin steps in
-        // only after the relay has spent more time on a copy than the origin needs for one.
-        let least = frame.bytes.div_ceil(FASTER_THAN_SENDER as usize);
-        is_late.then(|| link.pace_until(self.now, frame.since, arrived.clamp(least, frame.bytes)))
+    /// A link's oldest frame, once it has taken a whole time-out.
+    fn late_frame(&self, link: &Link) -> Option<Oldest> {
+        link.oldest_frame().filter(|frame| self.now - frame.sent >= self.config.ack_timeout)
     }
 
     /// A link's last pace, if its oldest frame will take a whole time-out at that pace.
