@@ -22,6 +22,11 @@ use gossiper_member::node::{Input, Limits, Node, Output};
 use gossiper_member::store::faulty::Faulty;
 use tokio::sync::oneshot;
 
+use self::guard::{Guard, finish};
+
+#[path = "../src/model/guard.rs"]
+mod guard;
+
 const SEGMENT_BYTES: u32 = 256 << 10;
 /// How many long-lived messages lie between the others, and how many of those are published at once.
 const KEPT: usize = 40;
@@ -58,7 +63,7 @@ impl Host {
 
     fn pass(&mut self, input: Input, now: Now) {
         self.node.handle(input, now);
-        while self.worker.compact(now.at) {}
+        finish(|| self.worker.compact(now.at));
         self.worker.carry_out(vec![self.node.submit(now.at)], now);
         for report in self.reports.try_iter() {
             self.node.handle(report, now);
@@ -96,7 +101,9 @@ impl Host {
     fn count(&self) -> usize {
         let all = Selection::parse(&[">".into()]).unwrap();
         let (mut cursor, mut count) = (Cursor::new(self.log.clone(), all, Begin::Start), 0);
+        let mut guard = Guard::default();
         loop {
+            guard.step();
             match cursor.step() {
                 Step::Yield(Yield::Message(..)) => count += 1,
                 Step::Yield(Yield::Live) => {}

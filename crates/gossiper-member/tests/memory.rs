@@ -1,20 +1,27 @@
 //! The memory of a log with its real limits: while it runs, starts, and joins, and by its own estimate.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use allocation_counter::measure;
 use bytes::Bytes;
 use gossiper_core::{NodeId, RumorId};
 use gossiper_member::format::meaning::{MEANINGS, Meaning};
-use gossiper_member::format::record::Record;
+use gossiper_member::format::record::{Lifetime, Record, ShortLived};
 use gossiper_member::log::write::Writer;
 use gossiper_member::log::write::commit::Task;
 use gossiper_member::log::write::previews::Step;
 use gossiper_member::model::numbers::Version;
+use gossiper_member::model::random::Random;
 use gossiper_member::model::retention::Retentions;
 use gossiper_member::model::time::Now;
 use gossiper_member::store::Store;
 use gossiper_member::store::faulty::Faulty;
+
+use self::guard::{Guard, finish};
+
+#[path = "../src/model/guard.rs"]
+mod guard;
 
 const COUNT: u64 = 12_000;
 const TIME_MS: u64 = 1_800_000_000_000;
@@ -145,7 +152,9 @@ fn compaction_of_tiny_entries_takes_no_more_memory_than_the_index_of_their_segme
     let mut store = Store::open(disk, 1, FILE_BYTES, &mut |_, _, _| ()).unwrap();
     let mut append = || store.append(16, &[0; 30], &Bytes::new()).unwrap().file;
     let (file, mut count) = (append(), 1);
+    let mut guard = Guard::default();
     while append() == file {
+        guard.step();
         count += 1;
     }
     store.sync().unwrap();
@@ -153,7 +162,42 @@ fn compaction_of_tiny_entries_takes_no_more_memory_than_the_index_of_their_segme
         count -= 1;
         false.into()
     };
-    let steps = || while store.move_some(file, &mut is_needed, &mut |_, _| ()).unwrap() {};
+    let steps = || finish(|| store.move_some(file, &mut is_needed, &mut |_, _| ()).unwrap());
     let peak = measure(steps).bytes_max;
     assert!(count == 0 && peak < u64::from(FILE_BYTES) * 3 / 5, "{count} left, {peak} bytes");
+}
+
+/// Messages of another topic, messages with another lifetime, and the values of other keys all leave at other times.
+#[test]
+fn a_message_keeps_no_memory_of_messages_that_leave_at_other_times() {
+    let mut random = Random(1);
+    let draw = |number| {
+        let (topic, kind) = (random.below(2), random.below(4));
+        let plain = Record::new(&topic.to_string(), TIME_MS, &[0; 400]);
+        let record = match kind {
+            0 => plain,
+            1 => plain
+                .with_fields(MEANINGS, &value(&name(number, 8), number, None).unwrap().encode()),
+            seconds => {
+                let lifetime = Lifetime::new(Duration::from_secs(seconds.into()));
+                let fields =
+                    ShortLived { lifetime, channel: None, is_sharded: false, author: None };
+                Record::short_lived(plain.topic(), TIME_MS, &[0; 400], fields)
+            }
+        };
+        ((topic, kind, kind == 1 && random.chance(2)), record)
+    };
+    let all = Vec::from_iter((0..2_000).map(draw));
+    for group in BTreeSet::from_iter(all.iter().map(|it| it.0)) {
+        let mut records = all.clone();
+        let memory = measure(|| {
+            Record::detach(&mut Vec::from_iter(records.iter_mut().map(|it| &mut it.1)));
+            records.retain(|it| it.0 == group);
+        });
+        let needed: usize = records.iter().map(|it| it.1.as_bytes().len()).sum();
+        assert!(
+            memory.bytes_current < needed as i64 * 23 / 20,
+            "{group:?}: {memory:?} for {needed}"
+        );
+    }
 }

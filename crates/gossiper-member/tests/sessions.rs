@@ -20,6 +20,11 @@ use gossiper_member::node::{Input, Limits, Node};
 use gossiper_member::store::faulty::Faulty;
 use tokio::sync::oneshot;
 
+use self::guard::finish;
+
+#[path = "../src/model/guard.rs"]
+mod guard;
+
 const TTL_MS: u64 = 15_000;
 const ROUNDS_PER_DAY: u64 = 100;
 /// The daemon's room and budget in containers with 128 and 256 MiB. Only the second holds a week of 10,000 sessions a day.
@@ -92,7 +97,7 @@ impl Host {
         self.node.handle(Input::Wakeup, self.now);
         self.node.store_members(&self.members);
         self.worker.carry_out(vec![self.node.submit(self.now.at)], self.now);
-        while self.worker.compact(self.now.at) {}
+        finish(|| self.worker.compact(self.now.at));
         self.gone.try_iter().for_each(|gone| self.node.handle(Input::Gone(gone), self.now));
         self.node.outputs().for_each(drop);
     }

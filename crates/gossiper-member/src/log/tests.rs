@@ -14,6 +14,7 @@ use crate::format::record::Record;
 use crate::format::source::Source;
 use crate::log::write::Writer;
 use crate::log::write::tests::{FILE_BYTES, TIME_MS, disk, now};
+use crate::model::guard::{Guard, finish};
 use crate::model::numbers::Version;
 use crate::model::random::Random;
 use crate::model::ranges::stream_of;
@@ -58,7 +59,9 @@ fn read(writer: &Writer, from: Option<&Bookmark>, max: usize) -> (Vec<RumorId>, 
     let mut cursor =
         Cursor::new(writer.log().clone(), Selection::parse(&["t.*".into()]).unwrap(), begin);
     let (mut ids, mut notices) = (Vec::new(), 0);
+    let mut guard = Guard::default();
     while ids.len() < max {
+        guard.step();
         match cursor.step() {
             Step::Yield(Yield::Message(_, stored)) => ids.push(stored.id),
             Step::Yield(Yield::Live) => {}
@@ -80,7 +83,7 @@ fn after_a_restart_only_those_who_missed_an_expired_message_get_a_notice() {
     let many = || (1..=3_000).map(|sequence| id(2, sequence));
     add(&mut writer, many().take(1).chain([id(1, 1)]).chain(many().skip(1)));
     writer.tick(now());
-    while writer.compact().unwrap() {}
+    finish(|| writer.compact().unwrap());
     drop(writer);
     let writer = open(&folder, 1, 3, now());
 
@@ -215,7 +218,7 @@ fn the_newest_value_wins_whatever_the_order_and_outlasts_restarts_and_years() {
         }
         for ms in [0, 6_000, 2 * HOUR_MS, 2 * YEAR_MS, 3 * YEAR_MS, 4 * YEAR_MS] {
             writer.tick(after(ms));
-            while writer.compact().unwrap() {}
+            finish(|| writer.compact().unwrap());
             drop(writer);
             writer = open(&disk, 3, 1, after(ms));
             for (&key, &(version, origin, lifetime_ms)) in &model {
@@ -316,7 +319,9 @@ fn a_watcher_that_is_always_behind_learns_that_a_ttl_has_ended() {
     let log = writer.log().clone();
     let mut cursor = Cursor::new(log.clone(), Selection::Topic("t".into()), Begin::Latest);
     assert!(matches!(cursor.step(), Step::Yield(Yield::Live)));
+    let mut guard = Guard::default();
     let mut next = || loop {
+        guard.step();
         match cursor.step() {
             Step::Yield(next) => return next,
             Step::Load(found) => cursor.loaded(log.load_all(found).unwrap()),
@@ -358,7 +363,9 @@ fn a_returning_watcher_gets_each_removed_key_once() {
     let mut cursor =
         Cursor::new(writer.log().clone(), Selection::Topic("t".into()), Begin::LatestAgain);
     let mut removed = Vec::new();
+    let mut guard = Guard::default();
     while let Step::Yield(next) = cursor.step() {
+        guard.step();
         if let Yield::Ended { key, .. } = next {
             removed.push(key.to_string());
         }

@@ -1,6 +1,8 @@
 //! Plain values: no locks, no disk, and no encoding.
 
 pub mod bugs;
+#[cfg(test)]
+pub(crate) mod guard;
 pub mod id_set;
 pub mod message_id;
 pub mod numbers;

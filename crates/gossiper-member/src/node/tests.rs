@@ -9,6 +9,7 @@ use crate::format::record::Record;
 use crate::log::write::Writer;
 use crate::log::write::commit::Worker;
 use crate::log::write::tests::now;
+use crate::model::guard::Guard;
 use crate::model::numbers::Version;
 use crate::model::retention::Retentions;
 use crate::model::time::LogTime;
@@ -24,6 +25,7 @@ mod order;
 mod parting;
 mod recall;
 mod removals;
+mod search;
 mod shortcuts;
 mod syncs;
 mod wakeups;
@@ -74,7 +76,9 @@ impl Host {
         let (publisher, mut answer) = oneshot::channel();
         let record = Record::new("t", self.now.wall().0 as u64, b"");
         self.pass(Input::Change { record, meaning: Draft::value("k", None), publisher });
+        let mut guard = Guard::default();
         let id = loop {
+            guard.step();
             match answer.try_recv() {
                 Ok(id) => break id.unwrap(),
                 Err(_) => self.wake_up(),
@@ -127,7 +131,9 @@ fn a_wait_for_a_silent_member_ends_and_names_it() {
     let mut host = Host::new();
     let ((members, mut answer), (stored, _)) = (oneshot::channel(), oneshot::channel());
     host.pass(Input::CatchUp(Waiter { members, stored }));
+    let mut guard = Guard::default();
     while host.now.at - now().at < ask::ANSWERS_IN {
+        guard.step();
         assert!(answer.try_recv().is_err());
         host.wake_up();
     }

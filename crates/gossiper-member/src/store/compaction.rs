@@ -188,6 +188,11 @@ impl Store {
         Ok(true)
     }
 
+    /// Whether a sealed segment with this number exists.
+    pub(crate) fn has_file(&self, file: u32) -> bool {
+        self.sealed.contains_key(&file)
+    }
+
     /// Frees the space of a segment. Entries that are still needed move to the active segment:
     /// `is_needed` says so for each entry, and `moved` learns the old and the new location when the new
     /// one lasts. If any of them is damaged, `moved` only learns of those, without a new location, and the

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use super::entry::EIO;
 use super::faulty::Faulty;
 use super::*;
+use crate::model::guard::{Guard, finish};
 use crate::model::random::Random;
 
 const FILE_BYTES: u32 = 64 << 10;
@@ -185,18 +186,45 @@ fn play(seed: u64) {
                 }
             }
         }
-        if random.chance(2) {
+        let fails_to_close = !loses_power && random.chance(2);
+        if fails_to_close {
+            // The disk fails while the store closes with entries that aren't synced.
+            for _ in 0..5 {
+                promises.last += 1;
+                _ = append(&mut store, promises.last);
+            }
+            disk.state().fails_one_in = 2;
+        } else if random.chance(2) {
             // The process is killed, so it can't complete the active segment.
             disk.state().steps_left = 1;
         }
         drop(store);
         disk.state().steps_left = u32::MAX;
-        if loses_power || !random.chance(3) {
+        if loses_power || !fails_to_close && !random.chance(3) {
             disk.lose_power();
         } else {
             disk.state().fails_one_in = 0;
         }
+        check_incomplete_copy(&disk, &locations, &mut random);
     }
+}
+
+/// A copy of the folder that lacks a segment says so. Only the loss of the last segment can go unnoticed.
+fn check_incomplete_copy(disk: &Faulty, locations: &BTreeMap<u64, Location>, random: &mut Random) {
+    let mut files = BTreeSet::from_iter(locations.values().map(|location| location.file));
+    files.pop_last();
+    let Some(&file) = files.iter().nth(random.below(files.len() as u32) as usize) else { return };
+    let mut copy = disk.copy();
+    copy.remove(file).unwrap();
+    let (store, left) = open(&copy, 1);
+    let is_whole = locations.keys().all(|id| left.contains_key(id));
+    assert!(is_whole || !store.damage().is_empty(), "nothing reports the loss of file {file}");
+}
+
+#[test]
+#[ignore = "a long simulation, which .ci/slow runs"]
+fn slow_nothing_that_was_synced_is_lost_in_the_first_seeds() {
+    (0..20).for_each(play);
 }
 
 /// Each run plays other seeds. `GOSSIPER_STORE_SEEDS=1000..20000` says which.
@@ -303,7 +331,9 @@ fn a_full_volume_leaves_room_to_compact() {
     let mut next = 0;
     for _ in 0..3 {
         // Until the volume is full.
+        let mut guard = Guard::default();
         while let Ok(location) = append(&mut store, next + 1) {
+            guard.step();
             next += 1;
             store.sync().unwrap();
             locations.insert(next, location);
@@ -318,7 +348,7 @@ fn a_full_volume_leaves_room_to_compact() {
             }
             stays
         });
-        while compact(&mut store, &mut locations).unwrap() {}
+        finish(|| compact(&mut store, &mut locations).unwrap());
     }
     assert!(next > 2_000);
     assert!(locations.values().all(|location| read(&*store.disk, *location).is_ok()));
@@ -361,7 +391,9 @@ fn a_refused_entry_leaves_room_to_delete() {
     let disk = Faulty::new(1, 6 * FILE_BYTES as usize);
     let (mut store, _) = open(&disk, 1);
     let mut locations = Vec::new();
+    let mut guard = Guard::default();
     while let Ok(location) = store.append(KIND, &[1; 8], &vec![7; 1_000].into()) {
+        guard.step();
         store.sync().unwrap();
         locations.push(location);
     }
@@ -440,7 +472,9 @@ fn files_are_used_in_order() {
         store.sync().unwrap();
     }
     mem::take(&mut locations).into_values().for_each(|location| store.forget(location));
+    let mut guard = Guard::default();
     while store.spare.len() < 2 {
+        guard.step();
         assert!(compact(&mut store, &mut locations).unwrap());
     }
     // It needs a longer file than the spare ones.
@@ -471,7 +505,7 @@ fn an_unreadable_file_stays_and_does_not_stop_compaction() {
     });
     disk.state().unreadable.insert(2, EIO);
     assert!(compact(&mut store, &mut locations).is_err());
-    while compact(&mut store, &mut locations).unwrap() {}
+    finish(|| compact(&mut store, &mut locations).unwrap());
     assert!(store.sealed.len() < 10, "{}", store.sealed.len());
     disk.state().unreadable.clear();
     assert!(locations.values().all(|location| read(&disk, *location).is_ok()));
@@ -565,7 +599,7 @@ fn a_missing_file_is_damage_until_the_start_is_noted() {
         }
         stays
     });
-    while compact(&mut store, &mut locations).unwrap() {}
+    finish(|| compact(&mut store, &mut locations).unwrap());
     drop(store);
     assert_eq!(damage(&disk), (vec![], locations.len()));
 
@@ -575,7 +609,7 @@ fn a_missing_file_is_damage_until_the_start_is_noted() {
     assert_eq!(damage(&disk), lost);
     let (mut store, mut locations) = open(&disk, 3);
     assert_eq!(store.damage(), lost.0);
-    while compact(&mut store, &mut locations).unwrap() {}
+    finish(|| compact(&mut store, &mut locations).unwrap());
     drop(store);
     assert_eq!(damage(&disk), (vec![], locations.len()));
 }

@@ -3,6 +3,7 @@
 mod zones;
 
 use super::*;
+use crate::model::guard::Guard;
 
 struct Cluster {
     nodes: Vec<Links>,
@@ -60,7 +61,9 @@ impl Cluster {
     /// Lets this much time pass.
     fn run(&mut self, time: Duration) {
         let end = self.now + time;
+        let mut guard = Guard::default();
         loop {
+            guard.step();
             for at in 0..self.nodes.len() {
                 for output in self.nodes[at].outputs() {
                     match output {

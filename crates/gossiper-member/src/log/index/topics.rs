@@ -573,4 +573,11 @@ impl Log {
     pub(crate) fn await_wakeups(&self) {
         drop(self.0.waking.lock());
     }
+
+    /// Runs a function as if it were waking the subscribers.
+    #[cfg(test)]
+    pub(crate) fn while_waking(&self, wake: impl FnOnce()) {
+        let _waking = self.0.waking.lock();
+        wake();
+    }
 }

@@ -7,6 +7,7 @@ use crate::format::record::Record;
 use crate::log::write::Writer;
 use crate::log::write::tests::{TIME_MS, now};
 use crate::log::{Begin, Cursor, Log, Step, Yield};
+use crate::model::guard::Guard;
 use crate::model::retention::{Retention, Retentions};
 use crate::model::selection::Selection;
 
@@ -38,7 +39,9 @@ fn cursor(log: &Log, pattern: &str, begin: Begin) -> Cursor {
 /// Up to `max` messages, with `None` for a notice.
 fn take(log: &Log, cursor: &mut Cursor, max: usize) -> Vec<Option<RumorId>> {
     let mut items = Vec::new();
+    let mut guard = Guard::default();
     while items.len() < max {
+        guard.step();
         match cursor.step() {
             Step::Yield(Yield::Message(_, stored)) => items.push(Some(stored.id)),
             Step::Yield(Yield::Truncated(_)) => items.push(None),

@@ -296,6 +296,24 @@ impl Model {
         matches!(message.body, Body::Change { ttl: None, .. }) && !self.wins(message)
     }
 
+    /// **Previous values.** A replaced value stays until retention passes its replacement, and retention never passes a
+    /// preview. Removals, TTLs, and the total limit can take that value earlier.
+    fn must_be_previous(&self, value: &Message) -> bool {
+        let Body::Change { key: own, version: old, ttl: None } = value.body else { return false };
+        let later = Vec::from_iter(self.known().filter(|it| {
+            matches!(it.body, Body::Change { key, version, .. } if key == own && (version, it.id) > (old, value.id))
+        }));
+        let is_fresh = |it: &&Message| {
+            matches!(it.body, Body::Change { ttl: None | Some(0), .. })
+                && !self.beyond_limits.contains(&it.id)
+        };
+        (later.len() == 1 || later.iter().all(|it| !self.is_settled(it.id)))
+            && later.iter().all(is_fresh)
+            && self.is_settled(value.id)
+            && self.removals().next().is_none()
+            && self.limits.total == u64::MAX
+    }
+
     fn exceed_limits<'a>(
         &self,
         messages: impl Iterator<Item = &'a (&'a Message, u64)> + Clone,
@@ -348,6 +366,7 @@ impl Model {
             let is_right = match (before, has.get(&id), &message.body) {
                 (_, None, Body::Removal { .. }) => false,
                 (_, None, Body::ShortLived { .. }) => is_passed || expired_for.is_some(),
+                (_, None, _) if self.must_be_previous(message) => false,
                 (_, None, _) => is_passed && (!self.wins(message) || expired_for >= Some(HOUR)),
                 (Some(_), Some(after), _) => after.is_bare && is_passed && expired_for.is_some(),
                 (None, Some(_), _) => false,

@@ -29,6 +29,7 @@ use crate::log::write::missed::Missed;
 use crate::log::write::previews::Step;
 use crate::log::{Begin, Cursor, Log, ReaderChange};
 use crate::model::bugs::Bug;
+use crate::model::guard::finish;
 use crate::model::numbers::Version;
 use crate::model::random::{Random, hash};
 use crate::model::ranges::{digests_of, stream_of};
@@ -275,8 +276,23 @@ impl Run {
         self.synced.extend(self.model.visible.iter().map(|it| it.id));
     }
 
-    /// A peer sends the changes and removals that it has.
+    /// Peers send batches of previews. The log's thread may get several of their steps before it writes.
     fn preview(&mut self) {
+        self.preview_batch();
+        while self.random.chance(2) {
+            (0..3).for_each(|_| self.publish());
+            self.preview_batch();
+        }
+        self.commit();
+        // Otherwise, the originals would mostly arrive before the next start reads the previews.
+        if self.random.chance(4) {
+            self.compare();
+            self.restart(Restart::Kill);
+        }
+    }
+
+    /// A peer sends the changes and removals that it has.
+    fn preview_batch(&mut self) {
         let mut batch = self.publishers.cut(&mut self.random, None);
         batch.retain(|Published { message, .. }| {
             matches!(message.body, Body::Change { .. } | Body::Removal { .. })
@@ -284,7 +300,7 @@ impl Run {
                 && self.model.previews.iter().all(|it| it.id != message.id)
         });
         let sent = Vec::from_iter(batch.iter().map(|it| (it.message.id, self.as_sent(it))));
-        let (now, is_aborted) = (self.now(), self.random.chance(6));
+        let (now, is_aborted) = (self.now(), self.random.chance(4));
         self.say(|| {
             format!(
                 "previews, aborted: {is_aborted}, {:?}",
@@ -293,11 +309,12 @@ impl Run {
         });
         let changes = sent.iter().map(|(id, (record, _))| (*id, record.clone())).collect();
         self.writer.carry_out(Task::Preview(Step::Add(changes)), now.at);
-        self.commit();
+        if self.random.chance(2) {
+            self.commit();
+        }
         let vouched = digests_of(sent.iter().map(|it| it.0));
         let end = if is_aborted { Step::Abort } else { Step::Commit(vouched) };
         self.writer.carry_out(Task::Preview(end), now.at);
-        self.commit();
         if !is_aborted {
             self.model.kept.extend(sent.into_iter().map(|(id, (_, kept))| (id, kept)));
             self.model.previews.extend(batch.into_iter().map(|it| it.message));
@@ -434,7 +451,7 @@ impl Run {
         if how == Restart::PowerFailure {
             // The power goes in the middle of something.
             self.disk.state().steps_left = 1 + self.random.below(12);
-            while self.writer.compact().unwrap_or(false) {}
+            finish(|| self.writer.compact().unwrap_or(false));
         }
         if how != Restart::Stop {
             self.disk.stop();

@@ -104,6 +104,10 @@ impl Writer {
             },
         };
         let result = work(store, file, is_needed, moved);
+        debug_assert!(
+            store.has_file(file) || self.log.lock().attempts.stored_in(file).is_empty(),
+            "a block of idempotency keys is in a segment that is gone"
+        );
         if is_stuck {
             store.set_stuck(file);
         }

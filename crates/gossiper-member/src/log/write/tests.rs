@@ -15,6 +15,7 @@ use crate::log::Stored;
 use crate::log::index::sizes::Scale;
 use crate::log::write::reorder::PATIENCE;
 use crate::log::{Found, Look, Next};
+use crate::model::guard::{Guard, finish};
 use crate::model::numbers::Position;
 use crate::model::retention::Retention;
 use crate::store::Disk as _;
@@ -102,7 +103,9 @@ fn next(log: &Log, topic: &str, after: u64) -> Option<Next> {
 /// missing.
 fn read_all(log: &Log, topic: &str, mut after: u64) -> (Vec<u64>, usize) {
     let (mut numbers, mut notices) = (Vec::new(), 0);
+    let mut guard = Guard::default();
     loop {
+        guard.step();
         match next(log, topic, after) {
             None => return (numbers, notices),
             Some(Next::Removed(offset) | Next::Damaged(offset)) => {
@@ -303,7 +306,7 @@ fn fill(writer: &mut Writer, steps: Range<u64>) {
         }
         writer.commit().unwrap();
         writer.tick(now());
-        while writer.compact().unwrap() {}
+        finish(|| writer.compact().unwrap());
     }
 }
 
@@ -470,7 +473,7 @@ fn messages_stay_if_removing_some_brings_no_room() {
     let before = writer.log().bytes();
     for _ in 0..100 {
         writer.make_room();
-        while writer.compact().unwrap() {}
+        finish(|| writer.compact().unwrap());
     }
     let after = writer.log().bytes();
     assert!((before / 2..before).contains(&after), "{after} of {before} bytes");
@@ -549,7 +552,9 @@ struct Client {
 impl Client {
     fn read(&mut self, log: &Log, expired: &BTreeSet<(u64, u64)>, removes: bool) {
         assert!(self.after <= log.end().1.0, "the node doesn't know the position");
+        let mut guard = Guard::default();
         loop {
+            guard.step();
             match next(log, "t", self.after) {
                 Some(Next::Repairing(_) | Next::Damaged(_)) => panic!("nothing is damaged"),
                 None => return,
@@ -579,6 +584,12 @@ impl Client {
 #[ignore = ".ci/slow runs it"]
 fn long_run_a_client_misses_nothing_whatever_happens() {
     (0..100).for_each(try_everything);
+}
+
+#[test]
+#[ignore = "a long simulation, which .ci/slow runs"]
+fn slow_a_client_misses_nothing_in_the_first_seeds() {
+    (0..20).for_each(try_everything);
 }
 
 /// A client reads a topic while the node gets messages, restarts, and crashes.
@@ -645,8 +656,9 @@ fn try_everything(seed: u64) {
                 } else {
                     // The power is lost at any step.
                     disk.state().steps_left = 1 + random.below(20);
-                    while writer.commit().is_ok() && writer.compact().is_ok_and(|goes_on| goes_on) {
-                    }
+                    finish(|| {
+                        writer.commit().is_ok() && writer.compact().is_ok_and(|goes_on| goes_on)
+                    });
                     disk.stop();
                     drop(writer);
                     disk.lose_power();

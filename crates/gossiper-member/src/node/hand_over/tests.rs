@@ -3,6 +3,7 @@ use crate::format::packet::{Capacity, Custody, Headroom};
 use crate::format::record::{Lifetime, Record, ShortLived};
 use crate::log::write::Writer;
 use crate::log::write::tests::{TIME_MS, now};
+use crate::model::guard::Guard;
 use crate::model::retention::{Retention, Retentions};
 use crate::model::time::Now;
 use crate::node::departure::Departures;
@@ -294,7 +295,9 @@ fn leave_behind_a_queue(delay: Duration, sends_frames: bool) -> (HandOverStep, u
     departures.begin(&departure, 3, Custody::Disk);
     let mut hand_over = HandOver::new(writer.log().clone(), departure, HandOver::PATIENCE, began);
     let (mut at, mut step) = (began, HandOverStep::Retry(Duration::ZERO));
+    let mut guard = Guard::default();
     loop {
+        guard.step();
         step = match step {
             HandOverStep::Retry(pause) | HandOverStep::Recheck(pause) => {
                 at += pause;

@@ -1,6 +1,7 @@
 //! A few nodes with simulated disks, whose connections the test opens and closes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -20,6 +21,7 @@ use crate::log::write::Writer;
 use crate::log::write::commit::Worker;
 use crate::log::write::tests::{FILE_BYTES, now};
 use crate::log::{Begin, Cursor, Log, Step, Yield};
+use crate::model::guard::Guard;
 use crate::model::ranges::stream_of;
 use crate::model::retention::Retentions;
 use crate::model::selection::Selection;
@@ -58,6 +60,8 @@ pub(in crate::node) struct Cluster {
     pub(in crate::node) room: Option<u64>,
     /// The packets on their way, each with the earliest time of its arrival.
     wires: BTreeMap<(usize, usize), VecDeque<(Instant, Packet)>>,
+    /// The nodes that have asked for a connection to a member. They get it in the next step.
+    visits: Vec<(usize, NodeId)>,
     /// Without this, a packet can arrive in the next step.
     pub(in crate::node) link: Option<Link>,
     /// How many bytes of messages and values each node has sent to each other one.
@@ -102,6 +106,7 @@ impl Cluster {
             retentions,
             room: None,
             wires: BTreeMap::new(),
+            visits: Vec::new(),
             link: None,
             carried: BTreeMap::new(),
             loses: Box::new(|_| false),
@@ -111,6 +116,10 @@ impl Cluster {
 
     pub(in crate::node) fn number(&self, at: usize) -> NodeId {
         self.hosts[at].node.cx.me
+    }
+
+    fn place_of(&self, number: NodeId) -> usize {
+        (0..self.hosts.len()).find(|&at| self.number(at) == number).unwrap()
     }
 
     pub(in crate::node) fn status(&self, at: usize) -> Status {
@@ -127,17 +136,20 @@ impl Cluster {
         let now = self.now_of(at);
         let host = &mut self.hosts[at];
         host.node.handle(input, now);
-        let sends = host.node.outputs().filter_map(|output| match output {
-            Output::Send { to, packet } => Some((to, packet)),
-            _ => None,
-        });
-        let mut sends = Vec::from_iter(sends);
+        let mut sends = Vec::new();
+        for output in host.node.outputs() {
+            match output {
+                Output::Send { to, packet } => sends.push((to, packet)),
+                Output::Visit(member) => self.visits.push((at, member)),
+                _ => {}
+            }
+        }
         host.worker.carry_out(vec![host.node.submit(now.at)], now);
         sends.extend(host.stored.try_iter());
         for (to, mut packet) in sends {
             self.read_records(at, &mut packet);
             (self.alters)(&mut packet);
-            let to = (0..self.hosts.len()).find(|&other| self.number(other) == to).unwrap();
+            let to = self.place_of(to);
             let sources = self.sources_of(at, to, &packet);
             if let Some(wire) = self.wires.get_mut(&(at, to)).filter(|_| !(self.loses)(&packet)) {
                 let bytes = payload_bytes(&packet);
@@ -262,6 +274,11 @@ impl Cluster {
 
     pub(in crate::node) fn step(&mut self) {
         self.advance(STEP);
+        for (at, member) in mem::take(&mut self.visits) {
+            if !self.wires.contains_key(&(at, self.place_of(member))) {
+                self.connect(at, self.place_of(member));
+            }
+        }
         for (from, to) in Vec::from_iter(self.wires.keys().copied()) {
             let has_arrived = |wire: &&mut VecDeque<(Instant, Packet)>| {
                 wire.front().is_some_and(|&(arrives, _)| arrives <= self.now.at)
@@ -272,7 +289,9 @@ impl Cluster {
             }
         }
         for at in 0..self.hosts.len() {
+            let mut guard = Guard::default();
             while let Ok(report) = self.hosts[at].reports.try_recv() {
+                guard.step();
                 self.pass(at, report);
             }
             if self.hosts[at].node.next_wakeup() <= self.now.at {
@@ -359,7 +378,9 @@ impl Subscriber {
     /// Everything that it can get now, except `Live`.
     pub(in crate::node) fn read(&mut self) -> Vec<String> {
         let mut all = Vec::new();
+        let mut guard = Guard::default();
         loop {
+            guard.step();
             match self.cursor.step() {
                 Step::Yield(Yield::Message(_, stored)) => all.push(text(&stored.record)),
                 Step::Yield(Yield::Ended { key, .. }) => all.push(format!("no {key}")),

@@ -9,6 +9,7 @@ use super::hearsay::values_without_history;
 use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
 use crate::format::record::{Lifetime, Record, ShortLived};
+use crate::model::guard::Guard;
 use crate::model::retention::{Retention, Retentions};
 use crate::node::{Departure, HandOver, HandOverStep, Input};
 
@@ -25,7 +26,9 @@ pub(super) fn may_leave(cluster: &mut Cluster, at: usize, peer: usize) -> bool {
     let (departure, log) = (depart(cluster, at), cluster.hosts[at].log.clone());
     let mut hand_over = HandOver::new(log, departure, HandOver::PATIENCE, cluster.now.at);
     let mut step = hand_over.begin(vec![cluster.number(peer)], cluster.now.at);
+    let mut guard = Guard::default();
     while let HandOverStep::Ask { peer, ids, topics } = step {
+        guard.step();
         let (answer, mut audited) = oneshot::channel();
         cluster.pass(at, Input::Audit { peer, ids, topics, answer });
         cluster.run_until(|_| !audited.is_empty());

@@ -1,12 +1,14 @@
 //! A node gets the idempotency keys of messages that it has missed.
 
+use std::sync::mpsc;
 use std::time::Duration;
 
 use super::cluster::Cluster;
-use crate::format::attempts::LISTED_MAX;
+use crate::format::attempts::{LISTED_MAX, Rest};
 use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
 use crate::model::retention::{Retention, Retentions};
+use crate::node::Input;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -76,4 +78,17 @@ fn a_peer_that_lacks_the_keys_itself_does_not_end_the_search() {
     assert_eq!(count(&cluster, 2), 1);
     cluster.connect(0, 2);
     cluster.run_until(|cluster| count(cluster, 2) == 20);
+}
+
+#[test]
+fn a_peer_that_has_never_heard_of_the_messages_does_not_end_the_search() {
+    let (mut cluster, (answers, answered)) = (cluster(20), mpsc::channel());
+    cluster.connect(1, 2);
+    cluster.loses = Box::new(
+        move |packet| matches!(packet, Packet::Recalled { rest, .. } if answers.send(*rest).is_ok()),
+    );
+    let packet =
+        Packet::Recall { query: 1, rumors: cluster.hosts[0].node.cx.core.held(), cursor: 0 };
+    cluster.pass(1, Input::Received { from: cluster.number(2), packet });
+    assert_eq!(answered.try_recv(), Ok(Rest::Unknown));
 }

@@ -8,6 +8,7 @@ use crate::format::record::Record;
 use crate::log::write::Writer;
 use crate::log::write::tests::{FILE_BYTES, disk, now};
 use crate::log::{Begin, Cursor, Log, Step, Stored, Yield};
+use crate::model::guard::Guard;
 use crate::model::numbers::Offset;
 use crate::model::retention::Retentions;
 use crate::model::selection::Selection;
@@ -39,7 +40,9 @@ fn reimport() -> (Cluster, [Stored; 3]) {
 
 fn read(log: &Log, cursor: &mut Cursor) -> Vec<Stored> {
     let mut all = Vec::new();
+    let mut guard = Guard::default();
     loop {
+        guard.step();
         match cursor.step() {
             Step::Yield(Yield::Message(_, stored)) => all.push(stored),
             Step::Yield(Yield::Live) => {}

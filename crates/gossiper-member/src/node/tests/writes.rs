@@ -4,6 +4,7 @@ use std::io;
 
 use super::*;
 use crate::format::meaning::{Draft, Replaced};
+use crate::model::guard::Guard;
 use crate::model::random::Random;
 
 type Answer = oneshot::Receiver<Result<RumorId, Arc<io::Error>>>;
@@ -33,7 +34,9 @@ impl Host {
     }
 
     fn finish(&mut self, mut answer: Answer) -> Result<RumorId, Unmet> {
+        let mut guard = Guard::default();
         loop {
+            guard.step();
             match answer.try_recv() {
                 Ok(result) => {
                     return result.map_err(|it| *it.get_ref().unwrap().downcast_ref().unwrap());

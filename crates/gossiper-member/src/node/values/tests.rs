@@ -15,6 +15,7 @@ use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
 use crate::format::values::Exchange;
 use crate::log::{Begin, Export};
+use crate::model::random::Random;
 use crate::model::selection::Selection;
 use crate::node::tests::cluster::{Cluster, STEP};
 
@@ -364,4 +365,26 @@ fn a_node_that_can_not_store_is_not_current() {
     assert!(cluster.run_until(|it| it.status(0).currency == Isolated) <= SECOND);
     cluster.hosts[0].disk.go_on();
     cluster.run_until(|it| it.status(0).currency == CaughtUp);
+}
+
+/// Members that are up dial a node at once, but their connections begin one after another.
+#[test]
+fn a_node_is_current_only_with_the_values_of_all_members_that_connect_at_about_the_same_time() {
+    for seed in 0..20 {
+        let (mut random, mut cluster) = (Random(seed), Cluster::new(3));
+        [(0, 1), (0, 2)].into_iter().for_each(|(one, other)| cluster.connect(one, other));
+        cluster.set(0, "kill", "old");
+        cluster.run_until(|it| (0..3).all(|at| it.status(at).currency == CaughtUp));
+        [1, 2].into_iter().for_each(|other| cluster.disconnect(0, other));
+        cluster.set(2, "kill", "current");
+        cluster.run_for(STEP * (200 + random.below(400)));
+        cluster.connect(0, 1);
+        for step in (0..40 + random.below(50)).rev() {
+            cluster.step();
+            assert_ne!(cluster.status(0).currency, CaughtUp, "seed {seed}, {step} steps before");
+        }
+        cluster.connect(0, 2);
+        cluster.run_until(|it| it.status(0).currency == CaughtUp);
+        assert_eq!(cluster.get(0, "flags", "kill").unwrap(), "current", "seed {seed}");
+    }
 }

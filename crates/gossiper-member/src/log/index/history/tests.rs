@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::format::meaning::{Attempt, Digest, Draft, HOUR_MS, Meaning, Replaced, YEAR_MS};
 use crate::log::index::changes::fixture::{Fixture, value};
+use crate::model::guard::Guard;
 use crate::model::numbers::Version;
 use crate::model::random::Random;
 use crate::model::retention::{Retention, Retentions};
@@ -17,9 +18,11 @@ fn for_a_day() -> Retention {
 /// The payloads in a key's history, read in pages of two. A removal is `-`.
 fn history(log: &Fixture, key: &str) -> String {
     let (mut payloads, mut below) = (Vec::new(), None);
+    let mut guard = Guard::default();
     while let page = log.log().history("t", key, below, 2)
         && let Some(last) = page.last()
     {
+        guard.step();
         below = Some(last.rank);
         for revision in page {
             let payload = log.log().load(revision.found).unwrap().unwrap().record.payload();

@@ -43,6 +43,7 @@ impl Keys {
         let (key, change) = (key.clone(), value.change.with_bytes(bare_bytes));
         let tombstone = Tombstone { change, reason: EndReason::Expired, ended: Second::of(now) };
         self.set(&key, Key::Tombstone(tombstone));
+        debug_assert!(self.first_ttl().is_none_or(|it| it.1 != since), "it would expire forever");
         Some((key, tombstone))
     }
 

@@ -9,6 +9,7 @@ use crate::format::meaning::{HOUR_MS, Meaning};
 use crate::log::index::changes::fixture::{Fixture, value};
 use crate::log::read::scan::{View, Wants};
 use crate::log::{Begin, Cursor, EndReason, Known, Step, Stored, Watch, Yield};
+use crate::model::guard::Guard;
 use crate::model::random::Random;
 use crate::model::retention::Retention;
 use crate::model::selection::Selection;
@@ -26,7 +27,9 @@ fn watch(log: &Fixture, pattern: &str, known: Known, prefix: &str) -> Cursor {
 }
 
 fn next(log: &Fixture, cursor: &mut Cursor) -> Option<Yield> {
+    let mut guard = Guard::default();
     loop {
+        guard.step();
         match cursor.step() {
             Step::Yield(next) => return Some(next),
             Step::Load(found) => cursor.loaded(log.log().load_all(found).unwrap()),
@@ -237,7 +240,9 @@ fn a_slow_watcher_that_reconnects_at_random_ends_with_the_nodes_values_and_never
 /// The keys of all events that are ready. A `+` joins those that take effect together.
 fn runs(log: &Fixture, cursor: &mut Cursor) -> String {
     let mut text = String::new();
+    let mut guard = Guard::default();
     while let Some(event) = next(log, cursor) {
+        guard.step();
         match event {
             Yield::Message(_, stored) => text.push_str(&key_and_payload(&stored).0),
             Yield::Ended { key, .. } => text.push_str(&key),

@@ -8,6 +8,7 @@ use super::*;
 use crate::format::meaning::{MEANINGS, Meaning};
 use crate::format::record::Previous;
 use crate::format::source::Source;
+use crate::model::guard::Guard;
 use crate::model::numbers::Version;
 use crate::model::random::Random;
 
@@ -185,7 +186,9 @@ fn a_client_of_many_topics_that_changes_nodes_gets_each_message_once() {
         });
         let (mut got, mut bookmark) = (BTreeSet::new(), None);
         let all = BTreeSet::from_iter(read_all(logs[0].log(), "t.*"));
+        let mut guard = Guard::default();
         while got.len() < all.len() {
+            guard.step();
             let log = logs[random.below(2) as usize].log();
             let max = if publishers > 34 { 700 } else { 1 + random.below(100) as usize };
             let (items, next) = read(log, "t.*", bookmark.as_ref(), max);

@@ -10,6 +10,7 @@ use crate::log::write::missed::{Missed, Outlook};
 use crate::log::write::previews;
 use crate::log::write::reorder::PATIENCE;
 use crate::log::write::tests::{FILE_BYTES, disk};
+use crate::model::guard::finish;
 use crate::model::numbers::Version;
 use crate::model::time::Now;
 use crate::store::Store;
@@ -165,7 +166,7 @@ fn a_removed_topic_needs_no_note_to_report_its_loss_after_a_restart() {
     add(&mut writer, (3..3_000).map(|it| (id(1, it), "filler")));
     for seed in 2..4 {
         writer.tick(now());
-        while writer.compact().unwrap() {}
+        finish(|| writer.compact().unwrap());
         drop(writer);
         writer = open(&folder, seed);
         assert_eq!(writer.note("removed audit"), None);

@@ -10,6 +10,7 @@ use super::publishers::{KEYS, NAMES, request_payload};
 use super::{READER, TOPIC};
 use crate::format::meaning::{Draft, Meaning, hash};
 use crate::log::{Begin, Cursor, Log, Pinned, Step, Yield};
+use crate::model::guard::Guard;
 use crate::model::numbers::Offset;
 use crate::model::selection::Selection;
 
@@ -20,7 +21,9 @@ pub(super) fn subscribe(log: &Log, begin: Begin) -> Cursor {
 /// Everything that a cursor yields before it has to wait.
 fn drain(log: &Log, cursor: &mut Cursor) -> Vec<Yield> {
     let mut all = Vec::new();
+    let mut guard = Guard::default();
     loop {
+        guard.step();
         match cursor.step() {
             Step::Yield(next) => all.push(next),
             Step::Load(found) => cursor.loaded(log.load_all(found).unwrap()),

@@ -9,6 +9,7 @@ use crate::format::meaning::{Draft, HOUR_MS, MEANINGS};
 use crate::format::record::Record;
 use crate::log::write::Writer;
 use crate::log::write::tests::{FILE_BYTES, disk, now};
+use crate::model::guard::{Guard, finish};
 use crate::model::numbers::Version;
 use crate::model::ranges::{Ranges, stream_of};
 use crate::model::retention::{Retention, Retentions};
@@ -77,7 +78,7 @@ fn keys_stay_for_an_hour_after_their_segments_are_deleted() {
     let mut writer = open(&disk, now());
     add_many(&mut writer);
     for ms in [0, HOUR_MS / 2, HOUR_MS] {
-        while writer.compact().unwrap() {}
+        finish(|| writer.compact().unwrap());
         assert!(writer.log().bytes() < 12_000 && writer.log().restored().count() < MANY as usize);
         // The copy is the disk after `kill -9`.
         assert_eq!(remembered(&open(&disk.copy(), after(ms))), MANY);
@@ -102,7 +103,9 @@ fn keys_are_stored_in_steps_and_a_crash_after_any_step_loses_none() {
         disk.list().unwrap().iter().map(|&(file, _)| attempts.stored_in(file).len()).sum::<usize>()
     };
     let mut before = 0;
+    let mut guard = Guard::default();
     while writer.compact().unwrap() {
+        guard.step();
         assert!(stored(&writer) <= before + 4);
         before = stored(&writer);
         assert_eq!(remembered(&open(&disk.copy(), now())), MANY);
@@ -115,7 +118,7 @@ fn a_duplicate_stays_hidden_after_the_first_message_is_gone() {
     let disk = disk();
     let mut writer = open(&disk, now());
     add_many(&mut writer);
-    while writer.compact().unwrap() {}
+    finish(|| writer.compact().unwrap());
     let before = visible(&writer);
     add(&mut writer, id(2, 1), &write(2), now());
     assert_eq!((visible(&writer), first(&writer, 2)), (before, Some(id(1, 2))));
@@ -142,7 +145,7 @@ fn a_removal_of_the_topic_frees_the_keys_of_messages_but_not_of_changes() {
     for _ in 0..2 {
         assert_eq!([1, 2, 4].map(|it| first(&writer, it)), [Some(id(1, 1)), Some(id(2, 2)), None]);
         assert_eq!(visible(&writer), 1);
-        while writer.compact().unwrap() {}
+        finish(|| writer.compact().unwrap());
         drop(writer);
         writer = open(&disk, now());
     }

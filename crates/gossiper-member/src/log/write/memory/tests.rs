@@ -8,6 +8,7 @@ use crate::log::index::room::Load;
 use crate::log::write::Writer;
 use crate::log::write::missed::{Missed, Outlook};
 use crate::log::write::tests::{FILE_BYTES, disk, now};
+use crate::model::guard::{Guard, finish};
 use crate::model::numbers::Version;
 use crate::model::random::Random;
 use crate::model::ranges::digests_of;
@@ -80,9 +81,11 @@ impl Node {
 
     /// Adds keys until the budget refuses one, and returns how many it has taken.
     fn fill_with_keys(&mut self) -> u64 {
+        let mut guard = Guard::default();
         while let key = self.sequence.to_string()
             && self.writer.log().check_budget("keys", &key).is_ok()
         {
+            guard.step();
             self.change("keys", &key, None);
             self.tick();
         }
@@ -98,7 +101,9 @@ impl Node {
     /// Publishes to the topic whose count is `forever` until the room refuses, and returns how many messages it has taken.
     fn fill_audit(&mut self) -> u64 {
         let mut accepted = 0;
+        let mut guard = Guard::default();
         while self.writer.log().check_room(&self.record("audit", 0)).is_ok() {
+            guard.step();
             self.flood("audit", 5);
             accepted += 5;
         }
@@ -332,7 +337,7 @@ fn a_start_reads_few_evicted_entries_although_they_waste_little_of_the_disk() {
     for _ in 0..200 {
         node.receive("files", 20_000, None);
         node.flood("a", 40);
-        while node.writer.compact().unwrap() {}
+        finish(|| node.writer.compact().unwrap());
     }
     let mut entries = 0;
     Store::open(Box::new(node.disk.copy()), 0, FILE_BYTES, &mut |_, _, _| entries += 1).unwrap();

@@ -3,6 +3,7 @@
 use super::*;
 use crate::format::meaning::{MEANINGS, Meaning};
 use crate::log::{Begin, Cursor, Damage, Step, Yield};
+use crate::model::guard::{Guard, finish};
 use crate::model::numbers::Offset;
 use crate::model::numbers::Version;
 use crate::model::selection::Selection;
@@ -54,7 +55,9 @@ fn send_copy(writer: &Writer, id: RumorId, copy: Record) {
 /// Everything that a watcher gets now, if no copy comes in time.
 fn watch(log: &Log, cursor: &mut Cursor) -> Vec<String> {
     let mut events = Vec::new();
+    let mut guard = Guard::default();
     loop {
+        guard.step();
         match cursor.step() {
             Step::Yield(Yield::Message(_, it)) => events.push(number(&it.record).to_string()),
             Step::Yield(Yield::Damaged { key, .. }) => events.push(format!("damaged {key}")),
@@ -86,7 +89,7 @@ fn a_damaged_key_never_looks_absent_or_older_and_its_copy_keeps_the_position() {
             let (mut writer, _) = open(&disk);
             assert_eq!(get(&writer, "k").unwrap_err().kind(), io::ErrorKind::InvalidData);
             assert_eq!(get(&writer, "other").unwrap(), Some((3, 3)));
-            while writer.compact().unwrap() {}
+            finish(|| writer.compact().unwrap());
         }
 
         let (mut writer, _) = open(&disk);
@@ -161,7 +164,7 @@ fn a_file_with_the_only_trace_of_a_message_stays_until_there_is_a_copy() {
     writer.retentions.topics.insert("t".into(), Retention { count: 0, ..Retention::default() });
     writer.expire();
     let has_first_file = || disk.list().unwrap()[0].0 == 1;
-    while writer.compact().unwrap() {}
+    finish(|| writer.compact().unwrap());
     assert!(has_first_file());
     let rare = Vec::from_iter((1..=4000).filter(|number| is_rare(*number)));
     assert_eq!(read_all(writer.log(), "rare", 0), (rare[1..].to_vec(), 1));
@@ -169,7 +172,7 @@ fn a_file_with_the_only_trace_of_a_message_stays_until_there_is_a_copy() {
 
     send_copy(&writer, id(1, 10), record("rare", 10));
     writer.commit().unwrap();
-    while writer.compact().unwrap() {}
+    finish(|| writer.compact().unwrap());
     assert!(!has_first_file());
     drop(writer);
     assert_eq!(read_all(open(&disk).0.log(), "rare", 0), (rare, 0));
@@ -194,7 +197,7 @@ fn compaction_repairs_a_damaged_message_that_is_still_in_memory() {
     assert!((0..1_000).any(|_| !writer.compact().unwrap()));
     writer.commit().unwrap();
     assert_eq!(writer.log().damage(), Damage { open: 0, repaired: 1 });
-    while writer.compact().unwrap() {}
+    finish(|| writer.compact().unwrap());
     assert_ne!(disk.list().unwrap()[0].0, 1);
     assert_eq!(read_all(open(&disk.copy()).0.log(), "rare", 0), (vec![1], 0));
 }

@@ -9,6 +9,7 @@ use crate::format::meaning::{MEANINGS, Meaning};
 use crate::format::record::Record;
 use crate::log::write::Writer;
 use crate::log::write::commit::{Batch, Worker};
+use crate::model::guard::finish;
 use crate::model::numbers::Version;
 use crate::model::retention::{Retention, Retentions};
 use crate::model::time::Now;
@@ -54,7 +55,7 @@ fn compaction_frees_the_payloads_and_no_older_value_comes_back() {
     (1..=100).for_each(|key| writer.add(id(1, key), value(key, 1, Some(1_000)), now().at));
     writer.commit().unwrap();
     writer.tick(after(3));
-    while writer.compact().unwrap() {}
+    finish(|| writer.compact().unwrap());
     assert!(disk.used() < 50 * PAYLOAD_BYTES, "{} bytes", disk.used());
 
     // The retention is longer after the crash, and a peer has older values.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::format::meaning::{MEANINGS, Meaning};
+use crate::model::guard::{Guard, finish};
 use crate::model::numbers::Version;
 
 /// The size of the room and of the total limit.
@@ -59,10 +60,12 @@ impl Node {
 
     /// Stores the messages as the worker does.
     fn commit(&mut self) {
+        let mut guard = Guard::default();
         while self.writer.commit().is_err() {
+            guard.step();
             self.writer.tick(self.now);
             let evicted = self.writer.make_room().evicted;
-            while self.writer.compact().unwrap_or(false) {}
+            finish(|| self.writer.compact().unwrap_or(false));
             if evicted.is_empty() {
                 return self.writer.commit().unwrap();
             }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::format::record::{Lifetime, ShortLived};
+use crate::model::guard::finish;
 use crate::store::Read as _;
 
 const SECRET: &[u8] = b"cookie=secret";
@@ -42,12 +43,12 @@ impl Timed {
         for _ in 0..minutes {
             self.minutes += 1;
             self.writer.tick(self.now());
-            while {
+            finish(|| {
                 if is_busy {
                     self.say(b"other", 1);
                 }
                 self.writer.compact().unwrap()
-            } {}
+            });
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::format::meaning::{MEANINGS, Meaning};
+use crate::model::guard::{Guard, finish};
 use crate::model::numbers::Version;
 
 fn limited(total: u64) -> Retentions {
@@ -27,10 +28,12 @@ fn change(topic: &str, key: u64, lifetime_ms: Option<u64>, bytes: usize) -> Reco
 /// Stores a message as the worker does. Returns whether it fits.
 fn store(writer: &mut Writer, record: Record) -> bool {
     push(writer, record);
+    let mut guard = Guard::default();
     while writer.commit().is_err() {
+        guard.step();
         writer.tick(now());
         let evicted = writer.make_room().evicted;
-        while writer.compact().unwrap_or(false) {}
+        finish(|| writer.compact().unwrap_or(false));
         if evicted.is_empty() {
             return writer.commit().is_ok();
         }
@@ -144,7 +147,9 @@ fn the_topic_that_fills_a_node_with_values_is_refused_before_messages_go() {
         let check = |topic, key, lifetime_ms, bytes| {
             log.check_quota(&change(topic, key, lifetime_ms, bytes))
         };
+        let mut guard = Guard::default();
         while check("large", keys, None, 4_000).is_ok() {
+            guard.step();
             assert!(store(&mut writer, change("large", keys, None, 4_000)));
             keys += 1;
         }

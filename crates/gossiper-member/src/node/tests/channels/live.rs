@@ -264,7 +264,13 @@ fn slow_no_mix_of_faults_leaves_a_gap_without_a_notice() {
     for seed in 0..30 {
         let (mut random, mut cluster) = (Random(seed), Cluster::new(3));
         let mut draw = |count: u32| (random.bits() % count) as usize;
-        let (mut tail, mut said, mut is_cut) = (cluster.tail(2, LIFETIME), [0; 2], [true; 2]);
+        // The subscriber's node may have a longer lifetime than the publishers. It learns theirs from any of their messages.
+        let max_age = LIFETIME * [1, 100][seed as usize % 2];
+        let subscribe = |cluster: &mut Cluster| {
+            cluster.say(2, "lobby", "");
+            cluster.tail(2, max_age)
+        };
+        let (mut tail, mut said, mut is_cut) = (subscribe(&mut cluster), [0; 2], [true; 2]);
         // The next message of each publisher, unless a notice has come since its last one.
         let mut next = [Some(0); 2];
         cluster.skews_s = vec![3_600, -3_600, 0];
@@ -304,7 +310,7 @@ fn slow_no_mix_of_faults_leaves_a_gap_without_a_notice() {
                     // A reading of a clock takes time to arrive, which makes messages seem younger.
                     cluster.run_for(SECOND / 2);
                     cluster.crash(2);
-                    (tail, is_cut, next) = (cluster.tail(2, LIFETIME), [true; 2], said.map(Some));
+                    (tail, is_cut, next) = (subscribe(&mut cluster), [true; 2], said.map(Some));
                 }
                 _ => cluster.run_for([SECOND / 50, SECOND, GONE_AFTER][draw(3)]),
             }

@@ -7,6 +7,7 @@ use super::*;
 use crate::format::reader::{ACKNOWLEDGED, Acknowledged};
 use crate::format::record::Record;
 use crate::log::{Reader, ReaderChange, Step, Yield};
+use crate::model::guard::Guard;
 use crate::node::Input;
 
 fn publish(cluster: &mut Cluster, changes: Vec<ReaderChange>) {
@@ -25,7 +26,9 @@ fn reader(cluster: &Cluster, at: usize) -> Reader {
 fn acknowledge(cluster: &mut Cluster, mut count: usize) {
     let (reader, log) = (reader(cluster, 0), &cluster.hosts[0].log);
     let mut cursor = reader.cursor();
+    let mut guard = Guard::default();
     while count > 0 {
+        guard.step();
         match cursor.step() {
             Step::Yield(Yield::Message(..)) => count -= 1,
             Step::Load(found) => cursor.loaded(log.load_all(found).unwrap()),

@@ -4,6 +4,7 @@ use std::iter;
 
 use crate::format::meaning::{Draft, Meaning};
 use crate::log::index::changes::fixture::Fixture;
+use crate::model::guard::finish;
 use crate::model::numbers::Offset;
 use crate::model::retention::Retention;
 
@@ -79,7 +80,7 @@ fn a_removal_tests_only_the_last_messages_one_by_one() {
         let cost = log.log().steps() - before;
         assert!((8..40).contains(&cost), "{cost} steps");
 
-        while log.log().collect_garbage().is_some() {}
+        finish(|| log.log().collect_garbage().is_some());
         assert_eq!((counts(&log), stored(&log)), ([8, 2, 5, 2], 9));
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::log::Found;
+use crate::model::guard::Guard;
 
 fn in_any_order(log: &Fixture, pattern: &str, known: Known, prefix: &str) -> Cursor {
     let watch = Watch { known, prefix: prefix.into(), takes_any_order: true, ..Watch::default() };
@@ -14,7 +15,9 @@ fn in_any_order(log: &Fixture, pattern: &str, known: Known, prefix: &str) -> Cur
 /// The keys of the first values, and how many of those values don't lie just behind the previous one on the disk.
 fn keys_and_jumps(log: &Fixture, mut cursor: Cursor) -> (Vec<String>, usize) {
     let (mut keys, mut locations) = (Vec::new(), Vec::new());
+    let mut guard = Guard::default();
     loop {
+        guard.step();
         match cursor.step() {
             Step::Yield(Yield::Message(_, stored)) => keys.push(key_and_payload(&stored).0),
             Step::Yield(Yield::Live) => break,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::log::digest_of;
+use crate::model::guard::Guard;
 
 fn open(log: &Fixture, pattern: &str, watch: Watch) -> Cursor {
     Cursor::new(
@@ -252,7 +253,9 @@ fn a_subscriber_reads_no_more_than_it_asks_for_and_keeps_no_queue_between_two_re
     for cursor in &mut cursors {
         cursor.limit_reads(2_000);
         let (mut count, mut batch, mut largest) = (0, 0, 0);
+        let mut guard = Guard::default();
         while let Some(event) = next(&log, cursor) {
+            guard.step();
             let is_message = usize::from(matches!(event, Yield::Message(..)));
             (count, batch) = (count + is_message, batch + is_message);
             if !cursor.has_ready() {

@@ -9,6 +9,7 @@ use crate::format::record::Record;
 use crate::log::Log;
 use crate::log::write::commit::*;
 use crate::log::write::tests::{TIME_MS, disk, now, open_with};
+use crate::model::guard::{Guard, finish};
 use crate::model::retention::{Retention, Retentions};
 use crate::store::Disk as _;
 use crate::store::faulty::Faulty;
@@ -50,7 +51,7 @@ fn count(disk: &Faulty) -> usize {
 
 /// Does what a host does with the work of a second.
 fn carry_out(worker: &mut Worker<u64>, group: Vec<Batch<u64>>, now: Now) {
-    while worker.compact(now.at) {}
+    finish(|| worker.compact(now.at));
     worker.carry_out(group, now);
 }
 
@@ -203,7 +204,9 @@ fn the_log_says_once_that_only_some_files_can_be_deleted() {
     files.iter().skip(1).step_by(3).for_each(|(file, _)| disk.clear(*file, 7));
     let mut said = Vec::new();
     for tick in 1..20 {
+        let mut guard = Guard::default();
         while worker.compact(after(tick).at) {
+            guard.step();
             said.push(worker.is_growing);
         }
         worker.carry_out(vec![Batch::default()], after(tick));
