@@ -230,11 +230,14 @@ mod tests {
     use gossiper_core::{Config, RumorId};
 
     use super::*;
+    use crate::cluster::links::Output;
+    use crate::cluster::members::Key;
     use crate::format::meaning::{MEANINGS, Meaning};
     use crate::format::record::Record;
     use crate::log::write::previews::Step;
     use crate::log::write::tests::{disk, now, open_with};
     use crate::model::numbers::Version;
+    use crate::model::random::{Random, hash};
 
     #[test]
     fn core_and_log_agree_on_places_although_the_start_has_removed_a_message() {
@@ -293,5 +296,123 @@ mod tests {
         }
         let backup = disk.copy();
         assert_ne!(start(&disk, UNIX_EPOCH, 1 << 50), start(&backup, UNIX_EPOCH, 1 << 60));
+    }
+
+    /// The record of a node whose key and address follow from its name.
+    fn record_of(name: &str, number: NodeId) -> Member {
+        Member::new(name.into(), number, Key([name.as_bytes()[0]; 32]), vec![name.into()])
+    }
+
+    #[test]
+    fn a_folder_keeps_its_number_and_its_cluster_and_a_renamed_one_looks_for_its_original() {
+        for seed in 0..30 {
+            let (mut random, disk, at) = (Random(hash(seed, 0)), disk(), now().at);
+            let (mut name, mut numbers, mut identity) = ("a", Vec::new(), None);
+            let (mut joining, mut required, mut is_sparse, mut is_last) =
+                (Some(NEW), 0, false, false);
+            let mut has_stored = false;
+            for start in 0..6 {
+                let old_name = name;
+                if start > 0 && random.chance(2) {
+                    name = ["b", "c", "d", "e", "f"][start - 1];
+                }
+                let mut writer = open_with(&disk, Default::default()).0;
+                let time = now().time + Duration::from_millis(start as u64);
+                let past = Past::load(&mut writer, name, hash(seed, start as u64), time).unwrap();
+                if start == 0 || name != old_name {
+                    assert!(
+                        numbers.last() < Some(&past.number),
+                        "seed {seed}: it isn't the youngest"
+                    );
+                    numbers.push(past.number);
+                    is_last = false;
+                }
+                assert_eq!(
+                    (Some(&past.number), past.required, past.is_sparse, past.is_last_member),
+                    (numbers.last(), required, is_sparse, is_last),
+                    "seed {seed}"
+                );
+                assert_eq!(
+                    (past.is_new, past.is_proven),
+                    (joining == Some(NEW), joining.is_none())
+                );
+                assert_eq!(past.identity, identity, "seed {seed}");
+
+                let me = record_of(name, past.number);
+                let mut links = Links::new(me, past.incarnation, past.members.clone(), seed, at);
+                links.set_cluster(past.cluster(
+                    &[Fingerprint(start as u64)],
+                    |_, _| true,
+                    false,
+                    at,
+                ));
+                past.resume(&mut links, at);
+                assert!(!links.require(required, at), "seed {seed}: it has forgotten the format");
+                assert_eq!(links.members().count(), 1, "seed {seed}: an old name is still listed");
+                if name != old_name {
+                    let original = record_of(old_name, numbers[numbers.len() - 2]);
+                    assert!(links.members().me().former.contains(&original.number), "seed {seed}");
+                    assert!(links.members().name_of(original.number).is_some());
+                    if has_stored {
+                        links.wake_up(at + Duration::from_secs(5));
+                        let dial = Output::Dial { key: original.key, hosts: original.addresses };
+                        assert_eq!(links.outputs(), [dial], "seed {seed}");
+                    }
+                }
+                // The node may crash before it has stored anything else.
+                has_stored = !random.chance(4);
+                if !has_stored {
+                    continue;
+                }
+                let note = links.members().encode(at);
+                identity = Identity::from_note(note.clone());
+                writer.set_note(MEMBERS, note);
+                (required, is_sparse, is_last) = (start as u64, random.chance(2), random.chance(2));
+                joining = [joining, joining.and(Some(SERVING)), None][random.below(3) as usize];
+                let flags = [(SPARSE, is_sparse.then_some(1)), (LAST_MEMBER, is_last.then_some(1))];
+                for (note, number) in
+                    flags.into_iter().chain([(JOINING, joining), (REQUIRED, Some(required))])
+                {
+                    match number {
+                        Some(number) => writer.set_number(note, number),
+                        None => writer.set_note(note, Bytes::new()),
+                    }
+                }
+                writer.commit_notes().unwrap();
+            }
+        }
+    }
+
+    /// The folder's members tell: the secret has made one of their keys, or the cluster knows one of them.
+    #[test]
+    fn a_folder_from_before_identities_is_foreign_only_with_messages_from_other_members() {
+        for case in 0..32 {
+            let [has_messages, has_members, has_made, is_known, merges] =
+                [1, 2, 4, 8, 16].map(|bit| case & bit != 0);
+            let (at, secret) = (now().at, Fingerprint(1));
+            let mut writer = open_with(&disk(), Default::default()).0;
+            if has_messages {
+                let id = RumorId { origin: NodeId(1), incarnation: 7, sequence: 1 };
+                writer.add(id, Record::new("t", now().wall().0 as u64, b""), at);
+            }
+            if has_members {
+                let renumbered = Member { former: vec![NodeId(9)], ..record_of("c", NodeId(3)) };
+                let list = members::encode(&[record_of("b", NodeId(2)), renumbered]);
+                writer.set_note(MEMBERS, list.into());
+            }
+            writer.commit().unwrap();
+            let past = Past::load(&mut writer, "a", 1, now().time).unwrap();
+            let mut own = past.cluster(&[secret], |_, it| has_made && it.name == "b", merges, at);
+            // The cluster was founded with this secret a day ago.
+            let elders = [NodeId(if is_known { 9 } else { 8 })];
+            let founded = Identity::infer(elders, [secret], past.clock.at(at).0 - 86_400_000);
+            let mut theirs = Cluster::new(founded, true, false, past.clock);
+            theirs.set_secrets(vec![secret], at);
+            let told = [theirs.tell(at), own.tell(at)];
+            let is_foreign = has_messages && has_members && !has_made && !is_known && !merges;
+            for (node, told) in [&mut own, &mut theirs].into_iter().zip(told) {
+                assert_eq!(node.meet(NodeId(5), told, at).is_err(), is_foreign, "case {case}");
+            }
+        }
     }
 }

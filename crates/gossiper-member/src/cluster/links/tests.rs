@@ -1,9 +1,15 @@
 //! Nodes whose connections take no time.
 
+mod churn;
+mod network;
+mod rules;
 mod zones;
 
 use super::*;
+use crate::cluster::members::{self, Fingerprint, Identity};
+use crate::log::write::tests::now;
 use crate::model::guard::Guard;
+use crate::model::time::Clock;
 
 struct Cluster {
     nodes: Vec<Links>,
@@ -322,6 +328,36 @@ fn a_member_that_would_misread_messages_is_refused() {
     assert!(node.require(1, now));
     assert!(node.outputs().contains(&Output::Close { connection: 7, reason: Reason::Outdated }));
     assert_eq!(node.connected(8, old, false, now), Err(Reason::Outdated));
+}
+
+#[test]
+fn new_nodes_make_no_bridge_between_foreign_clusters() {
+    let secrets = |node: &Links| Vec::from_iter(node.members.settled_secrets());
+    for seed in 0..20 {
+        let (mut cluster, mut random) = (Cluster::new(), Random(seed));
+        // The first two have messages, and only the first one was founded with the present secret.
+        for number in 0..6 {
+            let at = cluster.start(&format!("n{number}"), number, 1, &[]);
+            let identity = Identity::infer([], (number < 2).then_some(Fingerprint(number)), 0);
+            let own = members::Cluster::new(identity, number < 2, false, Clock::start(None, now()));
+            cluster.nodes[at].set_cluster(own);
+            cluster.nodes[at].set_secrets(vec![Fingerprint(0)], cluster.now);
+        }
+        for _ in 0..10 {
+            let from = random.below(6) as usize;
+            _ = cluster.connect(from, (from + 1 + random.below(5) as usize) % 6);
+            if random.chance(4) {
+                cluster.run(Duration::ZERO);
+            }
+        }
+        cluster.run(Duration::ZERO);
+        assert_ne!(secrets(&cluster.nodes[0]), secrets(&cluster.nodes[1]), "seed {seed}");
+        for node in &cluster.nodes {
+            for peer in node.links.keys().map(|number| &cluster.nodes[number.0 as usize]) {
+                assert_eq!(secrets(node), secrets(peer), "seed {seed}");
+            }
+        }
+    }
 }
 
 #[test]

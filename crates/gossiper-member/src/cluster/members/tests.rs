@@ -1,4 +1,5 @@
 use super::*;
+use crate::model::random::Random;
 
 fn member(name: &str, number: u64) -> Member {
     let key = Key([name.as_bytes()[0]; 32]);
@@ -217,4 +218,111 @@ fn zones_shape_the_tree_only_without_older_members_and_up_to_a_limit() {
         a.learn(zoned(&format!("n{number}"), number, &number.to_string()), now);
     }
     assert_eq!(a.zoning(), Zoning::TooMany);
+}
+
+/// A record of one of four members, from few enough values that records often collide.
+fn any_record(random: &mut Random) -> Member {
+    let at = random.below(4);
+    let name = ["a", "b", "c", "d"][at as usize];
+    // The first member is the list's own node, whose earlier number is 5. Others may claim any number.
+    let number = if at == 0 { [1, 5][random.below(2) as usize] } else { 1 + random.below(8) };
+    let mut record = zoned(name, number.into(), ["", "eu", "us"][random.below(3) as usize]);
+    record.placement.revision += u64::from(random.below(3));
+    record.version += u64::from(random.below(6));
+    record.addresses.extend(random.chance(2).then(|| format!("{name}:1")));
+    (record.has_left, record.is_down) = (random.chance(4), random.chance(4));
+    if random.chance(4) { stripped(record) } else { record }
+}
+
+/// Takes in a record, and checks that the outcome says what has happened.
+fn learn_checked(list: &mut Members, record: Member, now: Instant) {
+    let (before, is_news) = (records(list), list.is_news(&record));
+    let (name, known) = (record.name.clone(), list.get(&record.name).cloned());
+    let outcome = list.learn(record.clone(), now);
+    let is_changed = records(list) != before;
+    assert!(is_news || !is_changed, "the host wouldn't have checked {record:?}");
+    match outcome {
+        Learned::News(news) => {
+            assert_eq!(list.get(&name), Some(&news));
+            assert!(Some(&news) > known.as_ref() && news.placement >= record.placement);
+            assert!(stripped(news) >= stripped(record), "the sender would reject the news");
+        }
+        Learned::Less(answer) => {
+            assert!(!is_changed && Some(&answer) == known.as_ref());
+            assert!(stripped(answer) > stripped(record));
+        }
+        Learned::Nothing => {
+            assert!(!is_changed);
+            assert!(known.map_or(record.has_left, |it| stripped(it) == stripped(record)));
+        }
+        Learned::Refused => {
+            let record = known.into_iter().chain([record]).max().unwrap();
+            assert!(!is_changed && !record.has_left);
+            assert!(
+                list.status().any(|it| it.member.number == record.number && it.member.name != name)
+            );
+        }
+    }
+}
+
+#[test]
+fn a_list_stays_consistent_and_announces_each_change_whatever_it_hears() {
+    let numbered = |list: &Members| {
+        let all = list.status().map(|it| it.member);
+        BTreeSet::from_iter(all.map(|it| (it.number, it.version, it.is_down)))
+    };
+    let placed = |list: &Members| {
+        let all = list.status().map(|it| it.member).filter(|it| it.placement.revision > 0);
+        BTreeSet::from_iter(all.map(|it| (it.number, it.placement.revision, it.zone().cloned())))
+    };
+    for seed in 0..100 {
+        let (mut random, mut now) = (Random(hash(seed, 0)), Instant::now());
+        let me = zoned("a", 1, "eu");
+        let mut list = Members::new(me.clone(), Vec::new(), now);
+        let mut was_planned = false;
+        for _ in 0..30 {
+            let (before, changes, count) = (records(&list), list.changes(), list.count());
+            let hashed = ((list.hash(), numbered(&list)), (list.zones_hash(), placed(&list)));
+            let record = any_record(&mut random);
+            match random.below(10) {
+                0 => list.mark_down(&[record.key].into()),
+                1 => {
+                    was_planned |= !list.remove(|it| it.member.name == record.name, now).is_empty()
+                }
+                2 => {
+                    now += REMOVED_AFTER * 2 / 3;
+                    let is_due = |it: &Status<'_>| !it.is_up && now - it.since > REMOVED_AFTER;
+                    let due = list.status().filter(is_due).count();
+                    assert_eq!(list.expire(now).len(), due, "seed {seed}");
+                    was_planned &= due == 0;
+                }
+                _ => {
+                    let is_listed = list.contains(record.number);
+                    learn_checked(&mut list, record.clone(), now);
+                    let has_left = list.get(&record.name).is_some_and(|it| it.has_left);
+                    was_planned |= has_left && list.count() < count;
+                    // A removal under a stale number says nothing about how the member went.
+                    if has_left && !(is_listed && list.count() < count) {
+                        was_planned = list.was_departure_planned;
+                    }
+                }
+            }
+            let (version, placement) = (list.me().version, list.me().placement.clone());
+            assert_eq!(*list.me(), Member { version, placement, ..me.clone() }, "seed {seed}");
+            assert_eq!(list.me().zone(), me.zone(), "seed {seed}");
+            assert!(records(&list) == before || list.changes() > changes, "seed {seed}");
+            assert_eq!(decode(list.encode(now)).unwrap().0, records(&list), "seed {seed}");
+            assert_eq!(list.hash() == hashed.0.0, numbered(&list) == hashed.0.1, "seed {seed}");
+            assert_eq!(list.zones_hash() == hashed.1.0, placed(&list) == hashed.1.1, "seed {seed}");
+            assert_eq!(list.is_left_alone(), was_planned && list.count() == 1, "seed {seed}");
+            assert_eq!(list.count(), list.status().count(), "seed {seed}");
+            for number in (1..=8).map(NodeId) {
+                let owner = list.status().map(|it| it.member).find(|it| it.number == number);
+                assert_eq!(list.contains(number), owner.is_some(), "seed {seed}");
+                assert_eq!(list.zone_of(number), owner.and_then(Member::zone), "seed {seed}");
+                let last = owner.or(list.records().find(|it| it.number == number));
+                assert_eq!(list.name_of(number), last.map(|it| &*it.name), "seed {seed}");
+            }
+        }
+    }
 }

@@ -1,0 +1,390 @@
+//! Generated operations and faults. After each round of them, the cluster must [settle](rules::check_settled).
+
+use std::ops::Range;
+use std::panic::{self, AssertUnwindSafe};
+
+use super::network::{Folder, Network, SECRET};
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+/// How long a cluster may take to settle. Dials to many silent members time out one after another.
+const SETTLES_WITHIN: Duration = Duration::from_secs(180);
+
+struct Churn {
+    network: Network,
+    has_zones: bool,
+    /// The lowest format that hosts may still have.
+    oldest_format: u64,
+    /// The last number of a member.
+    number: u64,
+    /// The names that the cluster had a reason to take off its list.
+    removable: BTreeSet<String>,
+    /// What has happened, for the message of a failure.
+    story: Vec<String>,
+}
+
+impl Churn {
+    fn below(&mut self, end: usize) -> usize {
+        self.network.random.below(end as u32) as usize
+    }
+
+    fn any(&mut self, hosts: &[usize]) -> usize {
+        hosts[self.below(hosts.len())]
+    }
+
+    /// The settings of the host with this index, with a new number and a new address.
+    fn settings(&mut self, at: usize) -> Member {
+        self.number += 1;
+        let zone = ["asia", "eu", "us", ""][self.below(4)].parse().ok().filter(|_| self.has_zones);
+        let addresses = vec![format!("n{at}:{}", self.number)];
+        Member { addresses, ..member(&format!("n{at}"), self.number) }.in_zone(zone)
+    }
+
+    fn add(&mut self, seed: Option<usize>) -> usize {
+        let me = self.settings(self.network.hosts.len());
+        self.network.add(me, seed)
+    }
+
+    /// Starts new nodes, each of which joins an earlier one.
+    fn found(&mut self, count: usize) {
+        for at in 0..count {
+            let seed = (at > 0).then(|| self.below(at));
+            self.add(seed);
+            self.network.start(at);
+        }
+    }
+
+    /// Starts the first nodes of a stored list, whose other members are gone for good.
+    fn restore(&mut self, running: usize, listed: usize, is_sparse: bool, has_seeds: bool) {
+        for at in 0..running {
+            let seed = (at > 0 && has_seeds).then(|| self.below(at));
+            self.add(seed);
+        }
+        let mut list = Vec::from_iter(self.network.hosts.iter().map(|host| host.me.clone()));
+        for at in running..listed {
+            let is_down = is_sparse && self.below(10) > 0;
+            list.push(Member { is_down, ..self.settings(1_000 + at) });
+        }
+        let folder = Folder { list: members::encode(&list).into(), is_sparse, required: 0 };
+        for at in 0..running {
+            self.network.hosts[at].folder = folder.clone();
+            self.network.start(at);
+        }
+    }
+
+    /// Waits until the cluster has settled, and no more connections begin.
+    fn settle(&mut self) {
+        let network = &mut self.network;
+        network.hosts.iter_mut().for_each(|host| host.dialed.clear());
+        let end = network.now + SETTLES_WITHIN;
+        let mut guard = Guard::default();
+        loop {
+            guard.step();
+            let connections = network.connections;
+            // A release from before sparse clusters dials all members.
+            for at in network.running() {
+                let (host, links) = (&network.hosts[at], network.hosts[at].links());
+                if host.format < SPARSE && links.shape() != Shape::Mesh && links.is_storing() {
+                    let others = links.members().others().filter(|it| !links.is_connected(it.key));
+                    for other in Vec::from_iter(others.cloned()) {
+                        network.dial(at, other.key, other.addresses);
+                    }
+                }
+            }
+            network.run(IDLE_TIMEOUT + SECOND);
+            let outcome = match network.connections - connections {
+                0 => rules::check_settled(network),
+                count => Err(format!("{count} more connections have begun")),
+            };
+            match outcome {
+                Ok(()) => break,
+                Err(complaint) => assert!(network.now < end, "{complaint}"),
+            }
+        }
+        for at in network.running() {
+            network.hosts[at].take_events();
+            let mut gone = network.hosts[at].links().members().records().filter(|it| it.has_left);
+            assert_eq!(gone.find(|it| !self.removable.contains(&it.name)), None, "at n{at}");
+        }
+    }
+
+    /// Which of these nodes list a member, and whether as up.
+    fn views(&self, group: &[usize], name: &str) -> BTreeSet<Option<bool>> {
+        let lists = group.iter().map(|&at| self.network.hosts[at].links().members());
+        lists.map(|it| it.status().find(|it| it.member.name == name).map(|it| it.is_up)).collect()
+    }
+
+    /// Does one thing to a settled cluster, and checks that it takes effect soon.
+    fn operate(&mut self) {
+        let groups = rules::groups(&self.network);
+        let Some(group) = groups.into_iter().max_by_key(Vec::len).filter(|it| it.len() > 1) else {
+            return;
+        };
+        let at = self.any(&group);
+        let others = Vec::from_iter(group.iter().copied().filter(|&other| other != at));
+        let (other, name) = (self.any(&others), self.network.hosts[at].me.name.clone());
+        let kind = self.below(9);
+        self.story.push(format!("operation {kind} at n{at} with n{other}"));
+        match kind {
+            0 | 1 => self.join(at),
+            2 => {
+                self.removable.insert(name.clone());
+                self.network.call(at, Links::leave);
+                self.network.run(SECOND / 10);
+                self.network.stop(at, Duration::ZERO);
+                self.network.run(SOON);
+                assert_eq!(self.views(&others, &name), [None].into(), "it has left");
+            }
+            3 | 4 => self.crash(at, &others),
+            5 => {
+                let addresses = self.settings(at).addresses;
+                self.network.hosts[at].me.addresses.clone_from(&addresses);
+                self.network.call(at, |it, now| it.set_addresses(addresses.clone(), now));
+                self.network.run(2 * SECOND);
+                for &other in &others {
+                    let record = self.network.hosts[other].links().members().get(&name);
+                    assert_eq!(record.map(|it| &it.addresses), Some(&addresses), "at n{other}");
+                }
+            }
+            6 => {
+                let number = self.network.hosts[other].me.number;
+                self.network.call(at, |it, now| it.visit(number, now));
+                for time in [2 * SECOND, 20 * SECOND] {
+                    self.network.run(time);
+                    assert!(self.network.hosts[at].wire_to(other).is_some(), "it visits");
+                }
+            }
+            7 => self.require(&group),
+            _ => self.wait_a_day(),
+        }
+    }
+
+    /// A new node finds its seed, and takes the cluster's shape.
+    fn join(&mut self, seed: usize) {
+        let new = self.add(Some(seed));
+        self.network.start(new);
+        self.network.run(SECOND);
+        let [own, theirs] = [new, seed].map(|at| self.network.hosts[at].links());
+        assert!(theirs.members().contains(own.members().me().number), "it has joined");
+        if self.network.hosts[seed].format >= SPARSE {
+            assert_eq!(own.shape() == Shape::Mesh, theirs.shape() == Shape::Mesh);
+        }
+    }
+
+    /// All see a crash once the connections time out. Only then can an operator remove the member.
+    fn crash(&mut self, at: usize, others: &[usize]) {
+        let (other, name) = (self.any(others), self.network.hosts[at].me.name.clone());
+        self.network.call(other, |it, now| it.forget(&name, now));
+        assert_eq!(self.views(others, &name), [Some(true)].into(), "it still runs");
+        self.network.stop(at, IDLE_TIMEOUT);
+        self.network.run(IDLE_TIMEOUT + 2 * SECOND);
+        assert_eq!(self.views(others, &name), [Some(false)].into(), "it has crashed");
+        if self.below(2) == 0 {
+            self.settle();
+            self.removable.insert(name.clone());
+            self.network.call(other, |it, now| it.forget(&name, now));
+            self.network.run(SOON);
+            assert_eq!(self.views(others, &name), [None].into(), "it was forgotten");
+        }
+    }
+
+    /// The cluster gets a message in a later format. Members that can't read it are out until their upgrade.
+    fn require(&mut self, group: &[usize]) {
+        let format = (self.oldest_format + 1 + self.below(3) as u64).min(FORMAT);
+        let network = &mut self.network;
+        for &at in group {
+            let host = &mut network.hosts[at];
+            if host.format >= format {
+                let is_new = mem::replace(&mut host.folder.required, format) < format;
+                assert_eq!(network.call(at, |it, now| it.require(format, now)), is_new);
+                assert!(network.hosts[at].wires.values().all(|it| it.greeting.format >= format));
+            }
+        }
+        network.stop(group[0], Duration::ZERO);
+        network.start(group[0]);
+        network.run(SOON);
+        self.oldest_format = format;
+        for at in 0..network.hosts.len() {
+            if network.hosts[at].format < format {
+                network.stop(at, Duration::ZERO);
+                network.hosts[at].format = FORMAT;
+                network.start(at);
+            }
+        }
+    }
+
+    /// After a day, a group lists only its own members.
+    fn wait_a_day(&mut self) {
+        let groups = rules::groups(&self.network);
+        for group in &groups {
+            let statuses = self.network.hosts[group[0]].links().members().status();
+            self.removable.extend(statuses.filter(|it| !it.is_up).map(|it| it.member.name.clone()));
+        }
+        self.network.now += Duration::from_hours(25);
+        self.network.run(SECOND);
+        for group in &groups {
+            for &at in group {
+                assert_eq!(self.network.hosts[at].links().members().count(), group.len(), "n{at}");
+            }
+        }
+    }
+
+    /// Causes or ends a fault, whether or not the cluster has settled.
+    fn disturb(&mut self) {
+        let count = self.network.hosts.len();
+        let (at, other, kind) = (self.below(count), self.below(count), self.below(14));
+        self.story.push(format!("fault {kind} at n{at} with n{other}"));
+        let noticed_after = IDLE_TIMEOUT * self.below(2) as u32;
+        let is_running = self.network.hosts[at].links.is_some();
+        match kind {
+            0 => self.network.stop(at, noticed_after),
+            1..=5 => {
+                self.network.stop(at, noticed_after);
+                self.reconfigure(at, kind);
+                self.network.start(at);
+            }
+            6 => {
+                let one_in = [2, count][self.below(2)];
+                for host in 0..count {
+                    self.network.hosts[host].side = (host == at || self.below(one_in) == 0).into();
+                }
+                self.network.cut(IDLE_TIMEOUT, |it, from, to| !it.reaches(from, to));
+            }
+            7 => self.network.hosts.iter_mut().for_each(|host| host.side = 0),
+            8 => self.network.cut(noticed_after, |_, from, to| from == at || to == at),
+            9 => {
+                let peer = self.network.hosts[at].wires.values().next().map(|it| it.peer);
+                self.network.blocked = Some([at, peer.unwrap_or(other)]);
+                self.network.cut(IDLE_TIMEOUT, |it, from, to| !it.reaches(from, to));
+                self.network.run(4 * SOON);
+            }
+            10 if is_running => {
+                self.network.call(at, |it, now| it.set_storing(!it.is_storing(), now));
+            }
+            11 if is_running => {
+                let secrets = vec![SECRET, Fingerprint(other as u64)];
+                self.network.call(at, |it, now| it.set_secrets(secrets, now));
+                self.network.call(at, Links::settle);
+            }
+            12 if is_running => self.copy(at),
+            _ => self.repair(),
+        }
+    }
+
+    /// Changes one thing about a stopped node, or nothing.
+    fn reconfigure(&mut self, at: usize, kind: usize) {
+        let (new, seed) = (self.settings(at), self.below(self.network.hosts.len()));
+        let format = self.oldest_format + self.below(8) as u64;
+        let host = &mut self.network.hosts[at];
+        match kind {
+            1 => {
+                (host.me.number, host.folder) = (new.number, Folder::default());
+                host.seed = host.seed.or((seed != at).then_some(seed));
+            }
+            2 => host.me.addresses = new.addresses,
+            3 => host.me.placement = new.placement,
+            4 => host.format = format.min(FORMAT),
+            _ => {}
+        }
+    }
+
+    /// Starts a copy of a running node's folder under another name.
+    fn copy(&mut self, original: usize) {
+        let copy = self.add(Some(original));
+        let (old, new) = (&self.network.hosts[original], &self.network.hosts[copy].me);
+        let note = old.links().members().encode(self.network.now);
+        let mut list = members::decode(note.clone()).unwrap().0;
+        members::rename(&mut list, old.me.number, &new.name, new.number);
+        let mut list = members::encode(&list);
+        Identity::from_note(note).unwrap().put_in_note(&mut list);
+        self.removable.insert(old.me.name.clone());
+        let is_sparse = old.links().shape() != Shape::Mesh;
+        self.network.hosts[copy].folder = Folder { list: list.into(), is_sparse, required: 0 };
+        self.network.start(copy);
+    }
+
+    /// Ends all faults.
+    fn repair(&mut self) {
+        for at in 0..self.network.hosts.len() {
+            self.network.hosts[at].side = 0;
+            match self.network.hosts[at].links.as_ref().map(Links::is_storing) {
+                None => self.network.start(at),
+                Some(false) => self.network.call(at, |it, now| it.set_storing(true, now)),
+                Some(true) => {}
+            }
+        }
+    }
+
+    fn play(&mut self, rounds: usize) {
+        self.settle();
+        for _ in 0..rounds {
+            self.operate();
+            self.settle();
+            for _ in 0..=self.below(3) {
+                self.disturb();
+                let pause = [0, 20, 300, 3_000, 12_000][self.below(5)];
+                self.network.run(Duration::from_millis(pause));
+            }
+            self.network.blocked = None;
+            self.settle();
+        }
+        self.story.push("all faults end".into());
+        self.repair();
+        self.settle();
+    }
+}
+
+/// Plays some rounds for each seed, with the cluster that `begin` starts.
+fn churn(seeds: Range<u64>, rounds: usize, begin: impl Fn(&mut Churn)) {
+    for seed in seeds {
+        let mut churn = Churn {
+            network: Network::new(seed),
+            has_zones: seed % 3 > 0,
+            oldest_format: 0,
+            number: 0,
+            removable: BTreeSet::new(),
+            story: Vec::new(),
+        };
+        let outcome = panic::catch_unwind(AssertUnwindSafe(|| {
+            begin(&mut churn);
+            churn.play(rounds);
+        }));
+        assert!(outcome.is_ok(), "seed {seed} fails after {:?}", churn.story);
+    }
+}
+
+#[test]
+fn a_small_cluster_settles_after_any_churn() {
+    churn(0..20, 5, |churn| {
+        let count = 2 + churn.below(5);
+        churn.found(count);
+    });
+}
+
+#[test]
+#[ignore = "a long simulation, which .ci/slow runs"]
+fn slow_a_full_mesh_settles_after_any_churn() {
+    churn(100..110, 6, |churn| {
+        let count = 7 + churn.below(10);
+        churn.found(count);
+    });
+}
+
+/// Members that are gone make the list long at little cost. Its length is near a change of the shape.
+#[test]
+#[ignore = "a long simulation, which .ci/slow runs"]
+fn slow_the_rest_of_a_large_cluster_settles_after_any_churn() {
+    churn(0..14, 4, |churn| {
+        let (listed, is_sparse) = [(65, true), (70, true), (90, true), (80, false)][churn.below(4)];
+        churn.restore(if is_sparse { 10 } else { 4 }, listed, is_sparse, true);
+    });
+}
+
+#[test]
+#[ignore = "a long simulation, which .ci/slow runs"]
+fn slow_a_large_cluster_settles_after_any_churn() {
+    churn(0..2, 3, |churn| {
+        let has_seeds = churn.below(2) == 0;
+        churn.restore(70, 70, true, has_seeds);
+    });
+}
