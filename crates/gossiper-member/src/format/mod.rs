@@ -16,6 +16,8 @@ pub mod reader;
 pub mod record;
 pub mod source;
 pub mod survey;
+#[cfg(test)]
+mod tests;
 pub mod topic_filter;
 pub mod values;
 pub mod zone;

@@ -203,6 +203,16 @@ mod tests {
 
     proptest! {
         #[test]
+        fn a_filter_is_read_only_if_its_spans_are_few_and_run_forward(
+            spans in vec(["[ab]", "[a-z]"], 0..=SPANS_MAX + 1),
+        ) {
+            let is_valid = spans.len() <= SPANS_MAX && spans.iter().all(|it| it.is_sorted());
+            let (spans, mut out) = (spans.into_iter().map(|it| it.map(Arc::from)), Vec::new());
+            TopicFilter { spans: spans.collect(), hashes: Vec::new() }.put(&mut out);
+            prop_assert_eq!(TopicFilter::take(Reader(out.into())).is_ok(), is_valid);
+        }
+
+        #[test]
         fn merges_and_packets_keep_every_topic(parts in vec(vec("[abé.]{0,4}", 0..12), 1..4)) {
             let (mut merged, mut out) = (TopicFilter::default(), Vec::new());
             for part in &parts {

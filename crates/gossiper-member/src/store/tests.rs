@@ -753,3 +753,48 @@ fn a_file_with_the_last_number_is_refused() {
         Store::open(Box::new(disk), 1, FILE_BYTES, &mut |_, _, _| ()).map(drop).unwrap_err();
     assert!(error.to_string().contains("move it out of the folder"), "{error}");
 }
+
+/// A segment says where the one before it ends, also if a crash and a start lie between the two.
+#[test]
+fn the_loss_of_the_end_of_any_older_segment_is_reported() {
+    let (mut disk, mut random, mut last) = (Faulty::new(1, usize::MAX), Random(1), 0);
+    for run in 0..6 {
+        let (mut store, _) = open(&disk, run);
+        for _ in 0..=random.below(40) {
+            last += 1;
+            append(&mut store, last).unwrap();
+        }
+        store.sync().unwrap();
+        if run % 3 > 0 {
+            disk = disk.copy();
+        }
+    }
+    let locations = open(&disk.copy(), 9).1;
+    let newest = locations[&last].file;
+    for (id, location) in locations.iter().filter(|it| it.1.file < newest && random.chance(4)) {
+        let disk = disk.copy();
+        disk.truncate(location.file, location.start);
+        let (store, found) = open(&disk, 9);
+        assert!(!found.contains_key(id) && !store.damage().is_empty(), "entry {id}");
+    }
+}
+
+#[test]
+fn a_segment_keeps_its_entries_however_little_room_they_leave() {
+    const FILE_BYTES: u32 = 8 << 10;
+    for len in (0..1_200).step_by(3) {
+        let (disk, mut count) = (Faulty::new(1, usize::MAX), 0);
+        let mut store =
+            Store::open(Box::new(disk.clone()), 1, FILE_BYTES, &mut |_, _, _| ()).unwrap();
+        for lens in [&[1_000; 7][..], &[len], &[1_000]] {
+            lens.iter()
+                .for_each(|&len| _ = store.append(KIND, b"head", &vec![7; len].into()).unwrap());
+            store.sync().unwrap();
+            store.mark_synced();
+        }
+        store.sync().unwrap();
+        let store =
+            Store::open(Box::new(disk.copy()), 2, FILE_BYTES, &mut |_, _, _| count += 1).unwrap();
+        assert_eq!((count, store.damage().len()), (9, 0), "{len}");
+    }
+}

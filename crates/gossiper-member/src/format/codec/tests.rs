@@ -258,6 +258,25 @@ fn read_mutated(packets: &[Packet], mutations: &[(u8, usize, u8)]) -> Result<(),
     Ok(())
 }
 
+/// Both ends of a connection must forget the same streams.
+#[test]
+fn rumors_keep_their_ids_among_more_streams_than_a_connection_remembers() {
+    let mut random = crate::model::random::Random(1);
+    let packets = [(); 12].map(|()| {
+        let rumors = [(); 100].map(|()| {
+            let origin = NodeId(random.below(STREAMS_MAX as u32 * 3 / 2).into());
+            let id = RumorId { origin, incarnation: 1, sequence: random.below(4).into() };
+            Rumor { id: Some(id), hops: random.below(3), payload: Payload::kept(8) }
+        });
+        let records = vec![Some(record(1)); rumors.len()];
+        Packet::Frame { frame: Frame { rumors: rumors.into(), ..Frame::default() }, records }
+    });
+    let mut decoder = Decoder::default();
+    for (packet, bytes) in packets.iter().zip(encode(&packets)) {
+        assert!(decoder.decode(bytes) == Ok(Some(packet.clone())));
+    }
+}
+
 #[test]
 fn a_rumor_of_a_known_stream_takes_few_bytes() {
     let rumor = |sequence: u64| {

@@ -240,6 +240,23 @@ mod tests {
     }
 
     #[test]
+    fn a_part_is_refused_exactly_if_the_core_could_not_take_its_changes() {
+        let last = u64::from(u32::MAX);
+        for (count, sequence, is_valid) in [
+            (1, 0, false),
+            (1, last, true),
+            (1, last + 1, false),
+            (RUMORS_MAX, 1, true),
+            (RUMORS_MAX + 1, 1, false),
+        ] {
+            let id = RumorId { origin: NodeId(1), incarnation: 9, sequence };
+            let mut out = Vec::new();
+            put_changes(&mut out, &vec![Change { id, body: Body::Unreadable }; count]);
+            assert_eq!(take_changes(Reader(out.into())).is_ok(), is_valid, "{count}, {sequence}");
+        }
+    }
+
+    #[test]
     fn a_later_step_is_skipped() {
         assert_eq!(take_exchange(Reader(Bytes::from_static(&[99, 2, 7]))), Ok(None));
     }

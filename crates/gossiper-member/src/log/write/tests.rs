@@ -21,12 +21,14 @@ use crate::model::retention::Retention;
 use crate::store::Disk as _;
 use crate::store::faulty::Faulty;
 
+mod answers;
 mod damage;
 mod expired;
 mod impossible;
 mod newest;
 mod purge;
 mod space;
+pub(crate) mod world;
 
 pub(crate) const FILE_BYTES: u32 = 64 << 10;
 

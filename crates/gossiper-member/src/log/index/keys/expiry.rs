@@ -100,3 +100,42 @@ impl Keys {
         ends.into_iter().chain(sweep.and_then(|it| it.due)).min().map(Due::At)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::format::meaning::HOUR_MS;
+    use crate::log::index::changes::fixture::Fixture;
+    use crate::model::random::Random;
+    use crate::model::retention::Retention;
+
+    /// Tombstones count toward the quota of keys, so one that stays too long can make a node refuse writes.
+    #[test]
+    fn a_tombstone_stays_for_an_hour_and_while_it_is_retained_but_no_longer() {
+        const STEP_MS: i64 = HOUR_MS / 6;
+        for (keys, age_ms) in [(5, 0), (5, 2 * HOUR_MS), (200, 0)] {
+            let age = Duration::from_millis(age_ms as u64);
+            let (mut log, mut random) =
+                (Fixture::new(Retention { age, ..Retention::default() }), Random(1));
+            let ttls = Vec::from_iter(
+                (0..keys).map(|_| STEP_MS * i64::from(random.below(10)) + STEP_MS / 2),
+            );
+            for (key, &ttl_ms) in ttls.iter().enumerate() {
+                log.change(&key.to_string(), Some(ttl_ms as u64), "");
+            }
+            for step in 1..18 {
+                log.wait(STEP_MS - 5_000);
+                (0..5).for_each(|_| log.wait(1_000));
+                for (key, ttl_ms) in ttls.iter().enumerate() {
+                    let is_kept = log.log().newest_change("t", &key.to_string()).is_some();
+                    let end_ms = (ttl_ms + HOUR_MS).max(age_ms);
+                    assert!(
+                        is_kept == (step * STEP_MS < end_ms) || step * STEP_MS == end_ms,
+                        "key {key} of {keys}, step {step}"
+                    );
+                }
+            }
+        }
+    }
+}

@@ -14,6 +14,7 @@ use crate::model::random::Random;
 use crate::model::retention::Retention;
 use crate::model::selection::Selection;
 
+mod generated;
 mod order;
 mod thrift;
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use gossiper_core::{NodeId, RumorId};
 
-use crate::format::meaning::{Draft, HOUR_MS, MEANINGS};
+use crate::format::attempts::{Aged, LISTED_MAX};
+use crate::format::meaning::{Attempt, Digest, Draft, HOUR_MS, MEANINGS, REMOVED_MAX};
 use crate::format::record::Record;
 use crate::log::write::Writer;
 use crate::log::write::tests::{FILE_BYTES, disk, now};
@@ -194,4 +195,63 @@ fn the_total_limit_takes_the_oldest_keys_and_counts_them() {
     let usage = writer.log().attempts_usage();
     assert_eq!((usage.count, usage.evicted), (200, MANY - 200));
     assert_eq!((first(&writer, 200), first(&writer, 201)), (None, Some(id(1, 201))));
+}
+
+#[test]
+fn a_key_keeps_its_age_whatever_a_peer_says_later() {
+    let attempt = write(1).attempt("t").unwrap();
+    for (first_s, later_s) in [(0, 3_000), (3_000, 0)] {
+        let mut writer = Writer::in_memory(keeps_ten(None), 1, after(HOUR_MS));
+        for age_s in [first_s, later_s] {
+            writer.log().learn_attempts(&[Aged { attempt, id: id(1, 1), age_s }]);
+        }
+        writer.tick(after(HOUR_MS * 3 / 2));
+        assert_eq!(first(&writer, 1).is_some(), first_s == 0);
+    }
+}
+
+/// The retry must be shown even at a node that gets it before the removal.
+#[test]
+fn a_request_names_its_removed_twin_among_any_number_of_publishers() {
+    let publishers = REMOVED_MAX as u64 + 5;
+    let mut writer = Writer::in_memory(keeps_ten(None), 1, now());
+    (1..=publishers)
+        .rev()
+        .for_each(|origin| add(&mut writer, id(origin, 1), &write(2 * origin), now()));
+    writer.tick(now());
+    let upto = (1..=publishers).map(|origin| id(origin, 1)).collect();
+    let removal = Draft::Clear { upto, version: Version(1) };
+    add(&mut writer, id(0, 1), &removal, now());
+    // The last publishers are named only if the log still knows that they have used the key.
+    for origin in 1..=publishers {
+        let mut retry = write(2 * origin);
+        writer.log().name_removed("t", &mut retry);
+        let Draft::Request { removed, .. } = retry else { unreachable!() };
+        assert!(removed.len() <= REMOVED_MAX);
+        assert!(removed.contains(&id(origin, 1)), "publisher {origin}");
+    }
+}
+
+#[test]
+fn a_peer_gets_each_key_that_it_asks_for_once_in_pages_of_limited_size() {
+    let (writer, count) = (Writer::in_memory(keeps_ten(None), 1, now()), LISTED_MAX as u64 + 100);
+    let aged = |number: u64| {
+        let attempt = Attempt { key: Digest(u128::from(number).to_le_bytes()), hash: number };
+        Aged { attempt, id: id(number % 3, number), age_s: 5 }
+    };
+    writer.log().learn_attempts(&Vec::from_iter((1..=count).map(aged)));
+    // The peer asks for a part of one stream, has all of another one, and can't know of the third.
+    let wanted = BTreeMap::from([(stream_of(id(0, 1)), Ranges(vec![(30, count - 30)]))]);
+    let listed = [0, 1].map(|origin| stream_of(id(origin, 1))).into();
+    let (mut all, mut cursor, mut guard) = (Vec::new(), Some(0), Guard::default());
+    while let Some((keys, next)) = cursor.map(|it| writer.log().attempts_of(&wanted, &listed, it)) {
+        guard.step();
+        assert!(keys.len() <= LISTED_MAX);
+        all.extend(keys);
+        cursor = next;
+    }
+    all.sort_by_key(|key| key.id.sequence);
+    let is_wanted =
+        |number: &u64| [(30..=count - 30).contains(number), false, true][*number as usize % 3];
+    assert!(all.into_iter().eq((1..=count).filter(is_wanted).map(aged)));
 }

@@ -14,6 +14,7 @@ use crate::model::retention::{Retention, Retentions};
 use crate::store::Disk as _;
 use crate::store::faulty::Faulty;
 
+mod backlog;
 mod volume;
 
 type Answer = oneshot::Receiver<Result<RumorId, Arc<io::Error>>>;

@@ -152,3 +152,17 @@ fn a_log_of_an_earlier_release_that_has_outgrown_its_volume_goes_on_evicting() {
     let mut machine = Machine::with_history(2_000).upgrade();
     assert_eq!(machine.compete(200, 0), 200);
 }
+
+#[test]
+fn a_volume_that_hidden_messages_have_filled_takes_more_and_keeps_the_newest() {
+    let mut machine = Machine::start(Faulty::new(1, 12 * SEGMENT));
+    // The first message never arrives, and the node goes on waiting for it.
+    machine.sequence = 1;
+    for number in 0..300 {
+        machine.worker.writer.carry_out(Task::Wait, after(machine.ticks).at);
+        assert!(machine.publish(), "message {number}");
+    }
+    assert!(machine.evicted() > 0);
+    let kept = open_with(&machine.disk.copy(), Retentions::default()).1;
+    assert!(kept.iter().any(|it| it.0 == id(machine.sequence)));
+}

@@ -1,0 +1,193 @@
+//! The log's answers about several topics agree with the messages that it covers, and outlast a restart.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::iter;
+use std::sync::Arc;
+use std::time::Duration;
+
+use gossiper_core::RumorId;
+
+use super::world::{KEYS, TOPICS, World, for_each_world};
+use crate::format::meaning::{Draft, Meaning};
+use crate::log::Rank;
+use crate::model::numbers::{Offset, Version};
+use crate::model::ranges::digests_of;
+
+/// The change that wins each key of a topic, among the messages that the log says its keys reflect.
+fn winners(world: &World, topic: &str) -> BTreeMap<String, (Version, RumorId)> {
+    let (mut winners, mut cleared) = (BTreeMap::new(), Version(0));
+    for (&id, record) in world.published.iter().filter(|it| it.1.topic() == topic) {
+        match record.meaning().filter(|_| world.log().covers(&digests_of([id]))) {
+            Some(Meaning::Value { key, version, .. }) => {
+                let winner = winners.entry(key.to_string()).or_insert((version, id));
+                *winner = (version, id).max(*winner);
+            }
+            Some(Meaning::Clear { version, .. }) => cleared = cleared.max(version),
+            _ => {}
+        }
+    }
+    winners.retain(|_, rank| rank.0 > cleared);
+    winners
+}
+
+fn check_keys(world: &World, topic: &str) {
+    let (log, now, winners) = (world.log(), world.now(), winners(world, topic));
+    let (mut values, mut tombstones) = (Vec::new(), Vec::new());
+    for key in KEYS {
+        let (winner, time) = (winners.get(key).copied(), log.sources().log_time());
+        let value = winner.map(|it| it.1).filter(|&id| world.left_ms(id) != Some(0));
+        let stored = log.value(topic, key, now.at).map(|it| log.load(it.1).unwrap().unwrap());
+        assert_eq!(
+            stored.map(|it| (it.id, it.record)),
+            value.map(|id| (id, world.published[&id].clone()))
+        );
+        assert_eq!(log.newest_change(topic, key), winner);
+        let seen = log.seen(topic, key, time);
+        assert_eq!((seen.id, seen.has_value), (winner.map(|it| it.1), value.is_some()));
+        let Some((version, id)) = winner else { continue };
+        assert!(seen.version == version && seen.needed_ms > 0, "{seen:?}");
+        assert!(log.versions(topic).contains(&version.0));
+        let is_removal = world.change(id).1 == Some(0);
+        let left = world.left_ms(id).filter(|_| !is_removal).map(Duration::from_millis);
+        assert_eq!(log.ttl_left(topic, key, id, now.at), left);
+        assert_eq!(log.ttl_left(topic, key, RumorId { sequence: 0, ..id }, now.at), None);
+        match value {
+            Some(_) => values.push(key),
+            None => tombstones.push((key.into(), winner.filter(|_| is_removal))),
+        }
+        check_history(world, topic, key, Rank { version, id });
+    }
+    assert_eq!(log.key_count(topic), values.len());
+    for (prefix, after) in [("", ""), ("p", "a"), ("p", "p"), ("p/", "p/1"), ("p/", "q")] {
+        let is_listed = |key: &str| key.starts_with(prefix) && key > after;
+        let next = log.next_key_with_prefix(topic, prefix, after);
+        assert_eq!(next.as_deref(), values.iter().copied().find(|key| is_listed(key)));
+        let page = tombstones.iter().filter(|it: &&(Arc<str>, _)| is_listed(&it.0));
+        assert_eq!(log.tombstones(topic, prefix, after, 2), Vec::from_iter(page.take(2).cloned()));
+    }
+}
+
+/// A history has whole changes of its key, the highest rank first, and its pages add up to it.
+fn check_history(world: &World, topic: &str, key: &str, winner: Rank) {
+    let log = world.log();
+    let all = log.history(topic, key, None, usize::MAX);
+    for revision in &all {
+        let (id, stored) = (revision.rank.id, log.load(revision.found.clone()).unwrap().unwrap());
+        assert_eq!(stored.record, world.published[&id], "a history has another record");
+        let has_expired = world.change(id).1 > Some(0) && world.left_ms(id) == Some(0);
+        assert_eq!(revision.is_current, revision.rank == winner && !has_expired);
+    }
+    let ranks = Vec::from_iter(all.iter().map(|it| it.rank));
+    assert!(ranks.is_sorted_by(|it, next| it > next), "{ranks:?}");
+    let next = |below| log.history(topic, key, below, 1).first().map(|it| it.rank);
+    let paged = iter::successors(next(None), |&below| next(Some(below)));
+    assert_eq!(Vec::from_iter(paged.take(ranks.len() + 1)), ranks);
+}
+
+fn check_holdings(world: &World) {
+    let log = world.log();
+    let held = log.ids_after(Offset::START, usize::MAX);
+    let removable = |offsets: &[Offset]| {
+        let topics = log.removable(offsets).into_iter();
+        BTreeSet::from_iter(
+            topics.flat_map(|(topic, all)| all.into_iter().map(move |it| (topic.clone(), it.id))),
+        )
+    };
+    // Retention can remove each visible message, except for the newest change of a key and the removal of a topic.
+    let mut expected = BTreeSet::new();
+    for &(offset, id) in &held {
+        if log.is_preview(offset) || world.writer.is_hidden(id) {
+            continue;
+        }
+        let (topic, meaning) = (world.published[&id].topic(), world.published[&id].meaning());
+        let is_pinned = match meaning {
+            Some(Meaning::Value { key, .. }) => {
+                log.newest_change(topic, &key).is_some_and(|it| it.1 == id)
+            }
+            Some(Meaning::Clear { .. }) => continue,
+            _ => false,
+        };
+        assert!(log.has_shown(topic, id) && log.has_shown_in_stream(topic, id), "{id:?} is shown");
+        expected.extend((!is_pinned).then(|| (topic.into(), id)));
+    }
+    assert_eq!(removable(&Vec::from_iter(held.iter().map(|it| it.0))), expected);
+    for &id in &world.under_way {
+        assert!(!log.has_shown_in_stream(world.published[&id].topic(), id), "{id:?} is under way");
+    }
+}
+
+/// The answers that a restart must not change, by question.
+fn answers(world: &World) -> BTreeMap<String, String> {
+    let (log, now, mut all) = (world.log(), world.now(), BTreeMap::new());
+    let mut ask =
+        |question: String, answer: &dyn Debug| _ = all.insert(question, format!("{answer:?}"));
+    ask("usage".into(), &log.usage());
+    ask("retained".into(), &log.retained());
+    ask("held".into(), &world.writer.held());
+    ask("edge".into(), &log.edge());
+    ask("samples".into(), &log.samples());
+    ask("vouched".into(), &log.covers(&world.vouched));
+    for (offset, id) in log.ids_after(Offset::START, usize::MAX) {
+        let stored = log.stored(offset).unwrap().unwrap();
+        let place = (id, stored.record.as_bytes().len(), log.is_preview(offset));
+        ask(format!("message {offset:?}"), &place);
+        ask(format!("conflicts {offset:?}"), &log.conflicts_with(&stored));
+    }
+    for (&id, record) in &world.published {
+        ask(format!("shown {id:?}"), &log.has_shown(record.topic(), id));
+    }
+    for (topic, before) in TOPICS.into_iter().zip(iter::once(None).chain(TOPICS.map(Some))) {
+        ask(format!("summary {topic}"), &log.next_topic(before, now.at));
+        ask(format!("size {topic}"), &log.size(topic));
+        // The ages differ, because a start dates messages without those that are gone.
+        ask(format!("headroom {topic}"), &log.headroom(topic).bytes);
+        ask(format!("limit {topic}"), &(log.is_at_limit(topic), log.is_close_to_limit(topic)));
+        ask(format!("clearing {topic}"), &log.clearing(topic, now.wall()));
+        for key in KEYS {
+            let history = log.history(topic, key, None, usize::MAX);
+            ask(
+                format!("history {topic} {key}"),
+                &Vec::from_iter(history.iter().map(|it| it.rank)),
+            );
+        }
+        for name in ["0", "1", "2", "3"] {
+            let changes = KEYS.map(|key| Draft::value_once(topic, key, None, name, &[1]));
+            let retries = changes.into_iter().chain([Draft::request(name, &[1])]);
+            let firsts = Vec::from_iter(retries.map(|it| log.first_attempt(topic, &it).is_some()));
+            ask(format!("retries {topic} {name}"), &firsts);
+        }
+    }
+    all
+}
+
+fn play(mut world: World) {
+    for _ in 0..8 {
+        (0..10).for_each(|_| world.step());
+        world.tick();
+        if world.random.chance(2) {
+            let before = answers(&world);
+            world.restart(false);
+            let after = answers(&world);
+            for question in BTreeSet::from_iter(before.keys().chain(after.keys())) {
+                let (before, after) = (before.get(question), after.get(question));
+                assert_eq!(after, before, "a restart has changed the answer to: {question}");
+            }
+        } else if world.random.chance(3) {
+            world.restart(true);
+        }
+        TOPICS.into_iter().for_each(|topic| check_keys(&world, topic));
+        check_holdings(&world);
+    }
+}
+
+#[test]
+fn the_answers_follow_from_the_covered_messages_and_outlast_a_restart() {
+    for_each_world(0..3, play);
+}
+
+#[test]
+#[ignore = "a long simulation, which .ci/slow runs"]
+fn slow_the_answers_follow_from_the_covered_messages_and_outlast_a_restart() {
+    for_each_world(3..70, play);
+}
