@@ -16,7 +16,7 @@ use crate::format::record::Record;
 
 /// The load is light while the node has got at most so many messages within this time, from all publishers
 /// together. A copy is a datagram of its own, whereas the tree's messages share frames and acknowledgements
-/// as the load rises. At two messages of 100 B per second, copies add up to a quarter to the traffic.
+/// as the load rises. At two messages of 100 B per second, copies add about a seventh to the traffic.
 const LONE_MESSAGES: usize = 16;
 const LONE_WITHIN: Duration = Duration::from_secs(2);
 
