@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use gossiper_core::NodeId;
+use gossiper_core::{NodeId, RumorId};
 use tokio::sync::oneshot;
 
 use crate::cluster::links::Event;
@@ -20,8 +21,10 @@ use crate::format::zone::ZoneId;
 use crate::log::write::Writer;
 use crate::log::write::commit::Worker;
 use crate::log::write::tests::{FILE_BYTES, now};
-use crate::log::{Begin, Cursor, Log, Step, Yield};
+use crate::log::{Begin, Cursor, Log, Next, Step, Yield};
 use crate::model::guard::Guard;
+use crate::model::numbers::Offset;
+use crate::model::random::{Random, hash};
 use crate::model::ranges::stream_of;
 use crate::model::retention::Retentions;
 use crate::model::selection::Selection;
@@ -48,6 +51,12 @@ pub(in crate::node) struct Host {
     /// The inputs and packets that the worker has produced.
     reports: mpsc::Receiver<Input>,
     stored: mpsc::Receiver<(NodeId, Packet)>,
+    /// Adds an input to the reports.
+    report: mpsc::Sender<Input>,
+    /// How far its monotonic clock is behind, because it was restored from a snapshot.
+    lag: Duration,
+    /// The system's random number. It changes only with a restored snapshot.
+    entropy: Arc<AtomicU64>,
 }
 
 pub(in crate::node) struct Cluster {
@@ -80,14 +89,18 @@ impl Host {
         let past = Past::load(&mut writer, &format!("n{at}"), at as u64, now.time).unwrap();
         let log = writer.log().clone();
         let ((send, stored), (report, reports)) = (mpsc::channel(), mpsc::channel());
+        let forget = report.clone();
         let (committer, worker) = Worker::new(
             writer,
             move |to, packet| _ = send.send((to, packet)),
-            move |gone| _ = report.send(Input::Gone(gone)),
+            move |gone| _ = forget.send(Input::Gone(gone)),
             now.at,
         );
-        let node = Node::new(&past, log.clone(), committer, Limits::default(), Box::new(|| 7), now);
-        Self { disk, log, node, worker, reports, stored }
+        let entropy = Arc::new(AtomicU64::new(7));
+        let source = entropy.clone();
+        let random = Box::new(move || source.load(Ordering::Relaxed));
+        let node = Node::new(&past, log.clone(), committer, Limits::default(), random, now);
+        Self { disk, log, node, worker, reports, stored, report, lag: Duration::ZERO, entropy }
     }
 }
 
@@ -118,7 +131,7 @@ impl Cluster {
         self.hosts[at].node.cx.me
     }
 
-    fn place_of(&self, number: NodeId) -> usize {
+    pub(in crate::node) fn place_of(&self, number: NodeId) -> usize {
         (0..self.hosts.len()).find(|&at| self.number(at) == number).unwrap()
     }
 
@@ -129,7 +142,8 @@ impl Cluster {
     /// The clocks of one machine.
     pub(in crate::node) fn now_of(&self, at: usize) -> Now {
         let (time, skew) = (self.now.time, Duration::from_secs(self.skews_s[at].unsigned_abs()));
-        Now { time: if self.skews_s[at] < 0 { time - skew } else { time + skew }, ..self.now }
+        let time = if self.skews_s[at] < 0 { time - skew } else { time + skew };
+        Now { time, at: self.now.at - self.hosts[at].lag }
     }
 
     pub(in crate::node) fn pass(&mut self, at: usize, input: Input) {
@@ -150,6 +164,10 @@ impl Cluster {
             self.read_records(at, &mut packet);
             (self.alters)(&mut packet);
             let to = self.place_of(to);
+            if to == at {
+                _ = self.hosts[at].report.send(Input::Received { from: self.number(at), packet });
+                continue;
+            }
             let sources = self.sources_of(at, to, &packet);
             if let Some(wire) = self.wires.get_mut(&(at, to)).filter(|_| !(self.loses)(&packet)) {
                 let bytes = payload_bytes(&packet);
@@ -173,7 +191,7 @@ impl Cluster {
         let streams =
             BTreeSet::from_iter(frame.rumors.iter().filter_map(|it| it.id).map(stream_of));
         let sources = self.hosts[at].log.sources();
-        streams.into_iter().filter_map(|stream| sources.tell(stream, self.now.at)).collect()
+        streams.into_iter().filter_map(|stream| sources.tell(stream, self.now_of(at).at)).collect()
     }
 
     fn read_records(&self, at: usize, packet: &mut Packet) {
@@ -184,10 +202,12 @@ impl Cluster {
                 for (rumor, record) in
                     frame.rumors.iter().zip(&mut *records).filter(|it| it.1.is_none())
                 {
-                    let Some(found) = log.find(&[rumor.payload.place().unwrap()]).remove(0) else {
-                        continue;
-                    };
-                    *record = log.load(found).unwrap().map(|stored| stored.record);
+                    let place = rumor.payload.place().unwrap();
+                    let Some(found) = log.find(&[place]).remove(0) else { continue };
+                    match log.load(found) {
+                        Ok(stored) => *record = stored.map(|stored| stored.record),
+                        Err(_) => _ = self.hosts[at].report.send(Input::Unreadable(place)),
+                    }
                 }
                 // As the codec does, this leaves out the messages that have just been removed.
                 let mut are_kept = records.iter().map(Option::is_some);
@@ -239,6 +259,18 @@ impl Cluster {
         self.tell(one, other, Event::Up);
     }
 
+    /// Connects each pair of these nodes.
+    pub(in crate::node) fn connect_all(&mut self, nodes: std::ops::Range<usize>) {
+        for one in nodes.clone() {
+            (nodes.start..one).for_each(|other| self.connect(one, other));
+        }
+    }
+
+    /// The nodes to which packets of this one get through.
+    pub(in crate::node) fn neighbors(&self, at: usize) -> Vec<usize> {
+        self.wires.keys().filter(|ends| ends.0 == at).map(|ends| ends.1).collect()
+    }
+
     /// Drops all packets between two nodes, and tells neither.
     pub(in crate::node) fn cut(&mut self, one: usize, other: usize) {
         self.wires.retain(|&ends, _| ends != (one, other) && ends != (other, one));
@@ -259,12 +291,24 @@ impl Cluster {
     pub(in crate::node) fn crash(&mut self, at: usize) {
         let disk = self.hosts[at].disk.fork();
         disk.lose_power();
-        let peers = self.wires.keys().filter(|ends| ends.0 == at).map(|ends| ends.1);
-        for peer in Vec::from_iter(peers) {
+        for peer in self.neighbors(at) {
             self.disconnect(at, peer);
         }
         self.advance(STEP);
         self.hosts[at] = Host::start(at, disk, self.retentions.clone(), self.room, self.now);
+    }
+
+    /// Sets a machine back to its state in a cluster that has had the same history, but has stopped earlier. The
+    /// machine's clocks go on from there, and it doesn't know yet that its connections have ended.
+    pub(in crate::node) fn restore(&mut self, at: usize, mut snapshot: Self) {
+        for peer in self.neighbors(at) {
+            self.cut(at, peer);
+            self.pass(peer, Input::Member(Event::Down(self.number(at))));
+        }
+        let seconds = (self.now.at - snapshot.now.at).as_secs();
+        self.hosts[at] = snapshot.hosts.swap_remove(at);
+        self.hosts[at].entropy.fetch_add(1, Ordering::Relaxed);
+        (self.hosts[at].lag, self.skews_s[at]) = (Duration::from_secs(seconds), -(seconds as i64));
     }
 
     /// Lets time pass in which no node runs.
@@ -294,7 +338,7 @@ impl Cluster {
                 guard.step();
                 self.pass(at, report);
             }
-            if self.hosts[at].node.next_wakeup() <= self.now.at {
+            if self.hosts[at].node.next_wakeup() <= self.now.at - self.hosts[at].lag {
                 self.pass(at, Input::Wakeup);
             }
         }
@@ -344,6 +388,20 @@ impl Cluster {
         }
     }
 
+    /// Publishes one message, and returns its id.
+    pub(in crate::node) fn post(&mut self, at: usize, topic: &str, payload: &str) -> RumorId {
+        let record = Record::new(topic, self.now_of(at).wall().0 as u64, payload.as_bytes());
+        let (publisher, mut answer) = oneshot::channel();
+        self.pass(at, Input::Publish { record, publisher });
+        answer.try_recv().unwrap().unwrap()
+    }
+
+    /// The messages in a node's log.
+    pub(in crate::node) fn ids(&self, at: usize) -> BTreeSet<RumorId> {
+        let all = self.hosts[at].log.ids_after(Offset::START, usize::MAX);
+        all.into_iter().map(|(_, id)| id).collect()
+    }
+
     pub(in crate::node) fn get(&self, at: usize, topic: &str, key: &str) -> Option<String> {
         let log = &self.hosts[at].log;
         let (_, found) = log.value(topic, key, self.now.at)?;
@@ -386,11 +444,28 @@ impl Subscriber {
                 Step::Yield(Yield::Ended { key, .. }) => all.push(format!("no {key}")),
                 Step::Yield(Yield::Live) => {}
                 Step::Yield(other) => all.push(format!("{other:?}")),
-                Step::Load(found) => self.cursor.loaded(self.log.load_all(found).unwrap()),
+                Step::Load(found) => match self.log.load_all(found).unwrap() {
+                    Next::Repairing(_) => return all,
+                    next => self.cursor.loaded(next),
+                },
                 Step::Wait(_) | Step::Closed => return all,
             }
         }
     }
+}
+
+/// Plays a generated case for each of so many seeds. The output of a test that fails ends with the seed.
+pub(in crate::node) fn for_seeds(count: u64, mut play: impl FnMut(&mut Random)) {
+    for seed in 0..count {
+        println!("seed {seed}");
+        // The first numbers of neighboring seeds would depend on each other.
+        play(&mut Random(hash(seed, 1)));
+    }
+}
+
+/// An index below `end`.
+pub(in crate::node) fn pick(random: &mut Random, end: usize) -> usize {
+    random.below(end as u32) as usize
 }
 
 fn payload_bytes(packet: &Packet) -> usize {
@@ -402,6 +477,6 @@ fn payload_bytes(packet: &Packet) -> usize {
     sizes.sum()
 }
 
-fn text(record: &Record) -> String {
+pub(in crate::node) fn text(record: &Record) -> String {
     str::from_utf8(&record.payload()).unwrap().trim_end().to_owned()
 }

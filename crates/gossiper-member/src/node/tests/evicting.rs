@@ -156,4 +156,9 @@ fn a_node_may_leave_beside_a_replacement_that_has_missed_the_evicted_history() {
     let lacks_quiet = |at| cluster.history(at, "quiet") != cluster.history(2, "quiet");
     assert!(lacks_quiet(0) || lacks_quiet(1));
     assert!(may_leave(&mut cluster, 0, 2) && may_leave(&mut cluster, 1, 2));
+
+    // With room to spare, the replacement would keep the messages that it may have missed.
+    restart(&mut cluster, 2, Some(100 * ROOM));
+    (0..2).for_each(|at| cluster.connect(at, 2));
+    assert!(!may_leave(&mut cluster, 0, 2) || !may_leave(&mut cluster, 1, 2));
 }

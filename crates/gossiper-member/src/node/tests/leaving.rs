@@ -1,5 +1,6 @@
 //! When a node may leave.
 
+use std::iter;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -106,15 +107,17 @@ fn a_node_confirms_nothing_while_it_is_leaving() {
     let departure = depart(&mut cluster, 1);
     // A second attempt ends without ending the first.
     drop(depart(&mut cluster, 1));
-    let (id, (holders, reached)) = (write(&mut cluster, 0).unwrap(), mpsc::unbounded_channel());
+    let (id, (holders, mut reached)) = (write(&mut cluster, 0).unwrap(), mpsc::unbounded_channel());
     cluster.pass(0, Input::Ask { id, count: 2, holders });
     cluster.run_for(2 * SECOND);
     assert_eq!(cluster.history(1, "t"), ["m"]);
-    assert!(reached.is_empty() && !may_leave(&mut cluster, 0, 1));
+    let number = cluster.number(1);
+    let mut has_confirmed = || iter::from_fn(|| reached.try_recv().ok()).any(|it| it == number);
+    assert!(!has_confirmed() && !may_leave(&mut cluster, 0, 1));
     assert!(write(&mut cluster, 1).unwrap_err().to_string().contains("is leaving"));
 
     drop(departure);
-    cluster.run_until(|_| !reached.is_empty());
+    cluster.run_until(|_| has_confirmed());
     assert!(may_leave(&mut cluster, 0, 1) && write(&mut cluster, 1).is_ok());
 }
 

@@ -1,13 +1,15 @@
 //! Whether a stopping node knows that peers have its messages.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use gossiper_core::Frame;
 use tokio::sync::oneshot;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, STEP, for_seeds, pick};
 use crate::format::packet::Packet;
 use crate::format::record::Record;
+use crate::model::random::Random;
 use crate::node::Input;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -105,4 +107,41 @@ fn a_node_that_stops_confirms_what_it_has_not_acknowledged_yet() {
     cluster.pass(1, Input::Seeds(Vec::new()));
     cluster.step();
     assert_eq!(state(&cluster, 0).0, 0);
+}
+
+#[test]
+fn a_node_stops_once_all_its_peers_have_its_messages_whatever_is_lost() {
+    for_seeds(24, |random| {
+        let size = 2 + pick(random, 3);
+        let (mut cluster, mut luck) = (Cluster::new(size), Random(random.bits().into()));
+        cluster.loses = Box::new(move |it| matches!(it, Packet::Frame { .. }) && luck.chance(3));
+        let only_here = |cluster: &Cluster| {
+            let elsewhere = BTreeSet::from_iter((1..size).flat_map(|at| cluster.ids(at)));
+            let only_here = &cluster.ids(0) - &elsewhere;
+            let (unconfirmed, _) = state(cluster, 0);
+            assert!((only_here.len()..=cluster.ids(0).len()).contains(&(unconfirmed as usize)));
+            only_here
+        };
+        for _ in 0..8 {
+            let peer = 1 + pick(random, size - 1);
+            match cluster.neighbors(0).contains(&peer) {
+                true => cluster.disconnect(0, peer),
+                false => cluster.connect(0, peer),
+            }
+            cluster.run_for(STEP * random.below(20));
+            publish(&mut cluster, 0, pick(random, 4));
+            only_here(&cluster);
+        }
+        let owed = only_here(&cluster);
+        begin_parting(&mut cluster, 0);
+        let peers = cluster.neighbors(0);
+        (1..size).filter(|at| !peers.contains(at)).for_each(|at| cluster.connect(0, at));
+        cluster.run_until(|it| {
+            only_here(it);
+            !state(it, 0).1
+        });
+        assert_eq!(state(&cluster, 0).0, 0);
+        assert!(only_here(&cluster).is_empty());
+        assert!((1..size).all(|at| cluster.ids(at).is_superset(&owed)));
+    });
 }

@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, for_seeds, pick};
 use crate::format::attempts::{LISTED_MAX, Rest};
 use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
@@ -91,4 +91,34 @@ fn a_peer_that_has_never_heard_of_the_messages_does_not_end_the_search() {
         Packet::Recall { query: 1, rumors: cluster.hosts[0].node.cx.core.held(), cursor: 0 };
     cluster.pass(1, Input::Received { from: cluster.number(2), packet });
     assert_eq!(answered.try_recv(), Ok(Rest::Unknown));
+}
+
+#[test]
+#[ignore = "a long simulation, which .ci/slow runs"]
+fn slow_all_nodes_learn_all_keys_in_whichever_order_they_meet() {
+    const SIZE: usize = 4;
+    const KEYS: usize = 12;
+    for_seeds(24, |random| {
+        let default = Retention { count: 1, ..Retention::default() };
+        let mut cluster = Cluster::retaining(SIZE, Retentions { default, ..Retentions::default() });
+        (0..SIZE).for_each(|at| (0..at).for_each(|other| cluster.introduce(at, other)));
+        (0..KEYS).for_each(|number| cluster.change(number % 3, "t", request(number), ""));
+        cluster.run_for(2 * SECOND);
+        for _ in 0..6 {
+            let one = pick(random, SIZE);
+            let other = (one + 1 + pick(random, SIZE - 1)) % SIZE;
+            let is_lossy = random.chance(2);
+            cluster.loses = Box::new(move |it| is_lossy && matches!(it, Packet::Recalled { .. }));
+            cluster.connect(one, other);
+            cluster.run_for(SECOND * (1 + random.below(2)));
+            cluster.disconnect(one, other);
+            if random.chance(6) {
+                cluster.crash(one);
+                (0..SIZE).filter(|&at| at != one).for_each(|at| cluster.introduce(one, at));
+            }
+        }
+        cluster.loses = Box::new(|_| false);
+        cluster.connect_all(0..SIZE);
+        cluster.run_until(|it| (0..SIZE).all(|at| count(it, at) == KEYS));
+    });
 }

@@ -31,7 +31,7 @@ fn mesh(zones: usize, is_linked: fn(usize, usize) -> bool) -> Cluster {
     cluster
 }
 
-/// How many other members confirm the message, and how many packets the largest flood takes.
+/// How many members confirm the message, and how many packets the largest flood takes.
 fn confirmations(mut cluster: Cluster) -> (usize, usize) {
     let floods = Rc::new(RefCell::new(BTreeMap::<_, usize>::new()));
     let counted = Rc::clone(&floods);
@@ -56,12 +56,12 @@ fn zones_confirm_through_other_zones() {
     for cluster in [cut, chain] {
         let nodes = cluster.hosts.len();
         let (holders, floods) = confirmations(cluster);
-        assert_eq!(holders, nodes - 1);
+        assert_eq!(holders, nodes);
         assert!(floods < nodes, "{floods} packets");
     }
 }
 
 #[test]
 fn a_node_that_reaches_all_zones_floods_nothing() {
-    assert_eq!(confirmations(mesh(3, |_, _| true)), (3 * SIZE - 1, 0));
+    assert_eq!(confirmations(mesh(3, |_, _| true)), (3 * SIZE, 0));
 }

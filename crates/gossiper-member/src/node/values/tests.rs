@@ -2,6 +2,7 @@
 
 mod distance;
 mod founding;
+mod groups;
 mod readers;
 mod zones;
 
