@@ -55,11 +55,11 @@ fn play(random: &mut Random) {
 
     for _ in 0..3 {
         let down = Vec::from_iter((0..size).filter(|_| random.chance(3)));
-        for at in 1..size {
-            let stays = !down.contains(&at) && !down.contains(&seeds[at]);
-            match (cluster.neighbors(at).contains(&seeds[at]), stays) {
-                (true, false) => cluster.disconnect(at, seeds[at]),
-                (false, true) => cluster.connect(at, seeds[at]),
+        for (at, &seed) in seeds.iter().enumerate().skip(1) {
+            let stays = !down.contains(&at) && !down.contains(&seed);
+            match (cluster.neighbors(at).contains(&seed), stays) {
+                (true, false) => cluster.disconnect(at, seed),
+                (false, true) => cluster.connect(at, seed),
                 _ => {}
             }
         }
