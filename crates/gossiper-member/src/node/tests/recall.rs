@@ -12,7 +12,7 @@ use crate::node::Input;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn request(number: usize) -> Draft {
+pub(super) fn request(number: usize) -> Draft {
     Draft::request(&number.to_string(), b"")
 }
 

@@ -13,8 +13,8 @@ use gossiper_core::Shape;
 use tokio::sync::{mpsc, oneshot};
 
 use super::cluster::{Cluster, for_seeds};
+use super::recall::request;
 use crate::cluster::links::Event;
-use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
 use crate::format::survey::Question;
 use crate::model::random::Random;
@@ -37,7 +37,7 @@ enum Copies {
     AtAbsentMember,
 }
 
-/// What happens while a new node waits for answers that were lost.
+/// An incident that happens while a new node waits for answers that were lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Upset {
     PeersReconnect,
@@ -167,10 +167,6 @@ impl Case {
         assert!(NEW.map(count).all(|it| it >= expected), "{:?}", Vec::from_iter(NEW.map(count)));
         assert!(floods.get() < 2_000, "{} packets have flooded the cluster", floods.get());
     }
-}
-
-fn request(number: usize) -> Draft {
-    Draft::request(&number.to_string(), b"")
 }
 
 #[test]

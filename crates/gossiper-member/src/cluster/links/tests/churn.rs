@@ -19,7 +19,7 @@ struct Churn {
     number: u64,
     /// The names that the cluster had a reason to take off its list.
     removable: BTreeSet<String>,
-    /// What has happened, for the message of a failure.
+    /// The events so far, for the message of a failure.
     story: Vec<String>,
 }
 
@@ -94,7 +94,7 @@ impl Churn {
             network.run(IDLE_TIMEOUT + SECOND);
             let outcome = match network.connections - connections {
                 0 => rules::check_settled(network),
-                count => Err(format!("{count} more connections have begun")),
+                count => Err(format!("{count} more connections were opened")),
             };
             match outcome {
                 Ok(()) => break,

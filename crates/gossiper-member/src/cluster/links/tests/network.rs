@@ -13,11 +13,11 @@ pub(super) const SECRET: Fingerprint = Fingerprint(0);
 pub(super) struct Wire {
     pub(super) peer: usize,
     pub(super) greeting: Greeting,
-    /// What this end has last said.
+    /// Whether this end has last said that it needs the connection.
     pub(super) is_needed: bool,
 }
 
-/// What a node has on its disk.
+/// The data that a node keeps on its disk.
 #[derive(Clone, Default)]
 pub(super) struct Folder {
     pub(super) list: Bytes,
@@ -102,7 +102,7 @@ pub(super) struct Network {
     pub(super) random: Random,
     /// Two hosts that can't reach each other, although all others reach both.
     pub(super) blocked: Option<[usize; 2]>,
-    /// How many connections have begun.
+    /// How many connections were opened.
     pub(super) connections: usize,
     latency: Duration,
     /// How long it takes until a dial fails.

@@ -1,4 +1,4 @@
-//! What the links promise their node at all times, and what a cluster looks like once it has settled.
+//! The rules that the links keep at all times, and the rules for a cluster that has settled.
 
 use super::network::{Host, Network, Wire};
 use super::*;
@@ -17,7 +17,7 @@ macro_rules! ensure {
     };
 }
 
-/// What a node knows from the events of its links.
+/// The view of the cluster that a node gets from the events of its links.
 #[derive(Default)]
 pub(super) struct Told {
     /// The members from before the start. They may leave without having been known.

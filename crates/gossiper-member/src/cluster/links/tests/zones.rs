@@ -1,4 +1,4 @@
-//! Zones in the list and in the events.
+//! Zones in the list, in the events, and in the connections of a large cluster.
 
 use super::*;
 use crate::cluster::members::Zoning;
@@ -21,6 +21,23 @@ fn cluster_of(count: usize) -> Cluster {
     cluster
 }
 
+/// The running nodes without an uplink. This checks that they are connected, and that all other uplinks are
+/// in their node's zone.
+fn borders(cluster: &Cluster) -> Vec<u64> {
+    let mut borders = Vec::new();
+    for (number, node) in (0..).zip(&cluster.nodes).filter(|(_, node)| !node.is_closing) {
+        match node.shape() {
+            Shape::Sparse { uplink: Some(uplink) } => assert_eq!(uplink.0 % 3, number % 3),
+            _ => borders.push(number),
+        }
+    }
+    for &border in &borders {
+        let peers = cluster.connected(border as usize);
+        assert!(borders.iter().all(|other| *other == border || peers.contains(other)));
+    }
+    borders
+}
+
 #[test]
 fn the_node_hears_of_zones_before_it_hears_of_peers() {
     use Event::{Known, TakesShortcuts, Up, Zone};
@@ -35,6 +52,17 @@ fn the_node_hears_of_zones_before_it_hears_of_peers() {
     assert_eq!(cluster.nodes[0].events(), []);
     cluster.remove(1..2);
     assert_eq!(cluster.nodes[0].events()[..2], [Zone(peer, None), active]);
+}
+
+#[test]
+#[ignore = "a large cluster, which .ci/slow runs"]
+fn slow_each_zone_of_a_large_cluster_has_a_tree_and_a_border_that_is_replaced() {
+    let mut cluster = cluster_of(90);
+    assert_eq!(borders(&cluster), [0, 1, 2]);
+    assert!(matches!(cluster.degrees(), (..=8, ..=40)), "{:?}", cluster.degrees());
+    cluster.kill(1);
+    cluster.run(SOON);
+    assert_eq!(borders(&cluster), [0, 2, 4]);
 }
 
 #[test]
