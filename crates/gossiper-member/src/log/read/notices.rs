@@ -1,12 +1,13 @@
 //! Where a subscriber learns that messages are missing.
 //!
-//! A notice has a position, like a message, so a subscriber gets it once. There are three sources:
+//! A notice has a position, like a message, so a subscriber gets it once. There are four sources:
 //!
 //! | source | position | left out if |
 //! | --- | --- | --- |
 //! | a topic has removed messages | that of a removed message | the subscriber has read them elsewhere |
 //! | a topic may have [missed](crate::log::index::losses) messages | its own | the same |
-//! | messages of an unknown topic were missed | its own | the same, they have arrived, or the selected topics have removed all before it |
+//! | messages of an unknown topic were missed | its own | the same, or they have arrived |
+//! | damage has taken messages with unknown ids | its own | the selected topics have removed all before it |
 //!
 //! A topic keeps only the last positions that it has removed. Its values, and messages of other topics, can lie before
 //! those positions. A bookmark that covers such a message also covers the removed messages in front of it. So a subscriber
@@ -48,14 +49,16 @@ pub(super) fn notices(
             }
         }
         let all_removed = window.topics.iter().map(|(_, topic)| topic.lasting_notice()).min();
-        let superseded = all_removed.filter(|_| window.end.is_none()).unwrap_or_default();
-        for notice in
-            index.losses.broad.all().iter().filter(|it| it.position > superseded.max(after))
-        {
+        let retired = all_removed.filter(|_| window.end.is_none()).unwrap_or_default();
+        for notice in index.losses.broad.all().iter().filter(|it| it.position > after) {
             let is_selected =
                 notice.scope != Scope::Crowd || index.losses.crowd().topics.may_have_any(selection);
-            if is_selected && !notice.lost.as_ref().is_some_and(|lost| elsewhere.covers_loss(lost))
-            {
+            // A later notice can't stand for this one, because the subscriber may have read the later messages elsewhere.
+            let is_settled = match &notice.lost {
+                Some(lost) => elsewhere.covers_loss(lost),
+                None => notice.position <= retired,
+            };
+            if is_selected && !is_settled {
                 missed.push(notice.position);
             }
         }
