@@ -64,8 +64,8 @@ impl Topic {
         marks.chain([self.removed.all, self.removed.last]).filter(|&it| it > Position::START)
     }
 
-    /// A notice that comes after all earlier messages, and that the topic won't [forget](super::short_lived). It can
-    /// stand for earlier notices.
+    /// A notice that comes after all earlier messages, and that the topic won't [forget](super::short_lived). It ends
+    /// the earlier notices of damage.
     pub(crate) fn lasting_notice(&self) -> Position {
         if self.loss_ends().is_some() { Position::START } else { self.removed.all }
     }
@@ -92,7 +92,8 @@ impl Topic {
             self.origins.last_removed().any(|mark| mark.id == id)
                 || id.origin == own.origin && id < own
         };
-        let is_implied = self.removed.last <= part.position
+        let is_implied = !part.upto.is_empty()
+            && self.removed.last <= part.position
             && self.first_unpassed() > part.position
             && self.origins.last_removed().all(|mark| part.upto.covers(mark.id))
             && part.upto.ids().iter().all(came_before);
