@@ -129,6 +129,9 @@ pub struct Cursor {
     forewarning: Forewarning,
     /// Covers the short-lived messages that it has yielded. The log forgets them, but other nodes may not have yet.
     short_lived: Progress,
+    /// Covers the messages that it has yielded, or that its bookmarks have covered. A topic knows only where each publisher's
+    /// removed messages end. So when unread messages expire, the log forgets how far this subscriber had come among them.
+    passed: Progress,
 }
 
 /// The log's frontier at some position, and the messages that were yielded since.
@@ -163,6 +166,7 @@ impl Cursor {
             frontier: None,
             forewarning: Forewarning::default(),
             short_lived: Progress::default(),
+            passed: Progress::default(),
         };
         match begin {
             Begin::Start => {}
@@ -250,7 +254,10 @@ impl Cursor {
         let covered = if is_known && !read.is_ahead {
             // The position says it all, except for ids of removed messages that the log has forgotten.
             let frontier = self.log.frontier(selection, bookmark.position);
-            read.named.iter().copied().filter(|&id| !frontier.covers(id)).collect()
+            let (passed, ahead): (Vec<_>, Vec<_>) =
+                read.named.iter().partition(|&&id| frontier.covers(id));
+            self.passed.merge(&Progress::from_iter(passed));
+            Progress::from_iter(ahead)
         } else {
             self.log.resolve(selection, read)
         };
@@ -358,10 +365,12 @@ impl Cursor {
     /// The subscriber gets this now.
     fn hand_over(&mut self, next: Yield) -> Yield {
         self.foreign = None;
-        if let Yield::Message(_, Stored { id, record }) = &next
-            && record.lifetime().is_some()
-        {
-            self.short_lived.advance(*id);
+        if let Yield::Message(_, Stored { id, record }) = &next {
+            if record.lifetime().is_some() {
+                self.short_lived.advance(*id);
+            } else if self.feed.is_none() {
+                self.passed.advance(*id);
+            }
         }
         match (&next, &mut self.frontier) {
             (&Yield::Message(position, Stored { id, .. }), Some(cached)) => {
@@ -468,7 +477,16 @@ impl Cursor {
         let position = self.position();
         self.frontier.take_if(|cached| cached.lasts_until < position);
         let cached = self.frontier.get_or_insert_with(|| {
-            let frontier = self.log.frontier(&self.view.selection, position);
+            let mut frontier = self.log.frontier(&self.view.selection, position);
+            if self.feed.is_none() {
+                // Behind all removed messages, the log knows enough. So `passed` doesn't keep publishers that the log has forgotten.
+                if position < self.log.lock().topics.discards.last {
+                    for &id in self.passed.ids() {
+                        frontier.add(Mark { position: Position::START, id }, false);
+                    }
+                }
+                self.passed = frontier.progress();
+            }
             let lasts = FRONTIER_LASTS.max(frontier.cost);
             Cached { frontier, lasts_until: Position(position.0.saturating_add(lasts)) }
         });

@@ -53,6 +53,10 @@ impl Frontier {
         self.last_of(id.origin).is_some_and(|last| id <= last)
     }
 
+    pub(super) fn progress(&self) -> Progress {
+        self.lasts.values().map(|last| last.id).collect()
+    }
+
     pub(super) fn add(&mut self, mark: Mark, is_kept: bool) {
         self.join(Last { id: mark.id, recency: Recency::At(mark.position), is_kept });
     }
