@@ -258,7 +258,7 @@ impl Changes {
             Key::Tombstone(it)
                 if offer.is_preview || offer.is_covered || it.reason == EndReason::Expired =>
             {
-                tell_end(&offer.key, &it, fx);
+                tell_end(&offer.key, &it, offer.is_preview, fx);
                 return self.on_decided(offer.state, fx);
             }
             _ => return Outcome::Changed,
@@ -281,7 +281,7 @@ impl Changes {
                 Key::Value(Value { change, checksum, ..value })
             }
             (Key::Value(_), Key::Tombstone(tombstone)) => {
-                tell_end(&offer.key, &tombstone, fx);
+                tell_end(&offer.key, &tombstone, false, fx);
                 offer.state
             }
             (Key::Tombstone(tombstone), Key::Value(_)) => {
@@ -474,7 +474,7 @@ impl Changes {
     pub(crate) fn end_ttls(&mut self, timeline: &mut Timeline, fx: &mut Effects<'_>) -> Vec<Item> {
         let mut passed = Vec::new();
         while let Some((key, tombstone)) = self.keys.expire_next(fx.now) {
-            tell_end(&key, &tombstone, fx);
+            tell_end(&key, &tombstone, false, fx);
             self.on_decided(Key::Tombstone(tombstone), fx);
             let position = tombstone.change.position;
             if let Some(mut item) = timeline.take_passed(position) {
@@ -524,7 +524,7 @@ impl Changes {
                 _ = timeline.change(position, |item| item.set(Item::IS_SILENT));
                 spent.push(position);
                 // A watcher may not have read it yet.
-                tell_end(&key.into(), tombstone, fx);
+                tell_end(&key.into(), tombstone, false, fx);
             }
         }
         if fx.journal.is_watched() && !covered.is_empty() {
@@ -614,8 +614,10 @@ fn set_role(position: Position, role: Role, timeline: &mut Timeline, fx: &mut Ef
     }
 }
 
-fn tell_end(key: &Arc<str>, tombstone: &Tombstone, fx: &mut Effects<'_>) {
+fn tell_end(key: &Arc<str>, tombstone: &Tombstone, is_preview: bool, fx: &mut Effects<'_>) {
     let ending = tombstone.ending(fx.messages);
-    fx.has_expired |= ending.reason == EndReason::Expired;
-    fx.tell_watchers(|| Event::Ended(key.clone(), ending));
+    let is_expired = ending.reason == EndReason::Expired;
+    fx.has_expired |= is_expired;
+    let event = if is_expired && !is_preview { Event::Expired } else { Event::Ended };
+    fx.tell_watchers(|| event(key.clone(), ending));
 }

@@ -32,7 +32,10 @@ pub struct Ending {
 pub(crate) enum Event {
     /// A preview has set a value, which took effect at this position.
     Set(Position),
+    /// A key has lost its value in some other way than by `Expired`.
     Ended(Arc<str>, Ending),
+    /// The TTL of a key's value has ended. This skips no earlier change, unlike the preview of an expired value.
+    Expired(Arc<str>, Ending),
     /// These keys went with their topic, whose removal has this version. That includes tombstones, because
     /// a watcher may not have read them yet.
     Cleared(Box<Keys>, Version),
@@ -42,7 +45,7 @@ impl Event {
     /// How much it counts toward [`KEPT_MAX`].
     fn weight(&self) -> u64 {
         match self {
-            Self::Set(_) | Self::Ended(..) => 1,
+            Self::Set(_) | Self::Ended(..) | Self::Expired(..) => 1,
             Self::Cleared(keys, _) => keys.size().count + REMOVAL_WEIGHT,
         }
     }

@@ -153,7 +153,7 @@ impl Effects<'_> {
             match &event {
                 // Its offer has named the key.
                 Event::Set(_) => {}
-                Event::Ended(key, _) => self.touched.add(key),
+                Event::Ended(key, _) | Event::Expired(key, _) => self.touched.add(key),
                 Event::Cleared(..) => self.touched = Touched::All,
             }
             Logged { time, end, topic: topic.clone(), event }

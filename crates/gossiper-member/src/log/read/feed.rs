@@ -433,10 +433,8 @@ impl Feed {
             if is_selected && !is_due {
                 return entry.end;
             }
-            let is_expiry =
-                matches!(&entry.event, Event::Ended(_, it) if it.reason == EndReason::Expired);
             // Previews and the removal of a topic come without the values that they have replaced.
-            if is_selected && !is_expiry {
+            if is_selected && !matches!(entry.event, Event::Expired(..)) {
                 self.extend_run(index);
             }
             match &entry.event {
@@ -449,7 +447,9 @@ impl Feed {
                 }
                 // It must not overtake the values before it, which aren't read yet.
                 _ if !self.wanted.is_empty() => break,
-                Event::Ended(key, ending) => self.take_ending(index, &entry.topic, key, *ending),
+                Event::Ended(key, ending) | Event::Expired(key, ending) => {
+                    self.take_ending(index, &entry.topic, key, *ending);
+                }
                 &Event::Cleared(ref keys, version) => {
                     let within = self.within.take();
                     let next = keys.first_from(start_of(&self.prefix, within.as_deref()));
