@@ -28,6 +28,18 @@ impl Random {
     }
 }
 
+#[cfg(test)]
+impl Random {
+    /// An index below `end`.
+    pub(crate) fn index(&mut self, end: usize) -> usize {
+        self.below(end as u32) as usize
+    }
+
+    pub(crate) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.index(choices.len())]
+    }
+}
+
 /// Hashes two numbers, with the finalizer of SplitMix64. Nodes of all versions must agree on it.
 pub fn hash(number: u64, salt: u64) -> u64 {
     let mix = |bits: u64, shift: u32, factor| (bits ^ bits >> shift).wrapping_mul(factor);

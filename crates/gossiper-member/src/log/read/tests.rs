@@ -15,6 +15,7 @@ mod costs;
 mod losses;
 mod merging;
 mod readers;
+mod roaming;
 
 fn id(origin: u64, sequence: u64) -> RumorId {
     RumorId { origin: NodeId(origin), incarnation: 7, sequence }

@@ -463,11 +463,6 @@ pub(in crate::node) fn for_seeds(count: u64, mut play: impl FnMut(&mut Random)) 
     }
 }
 
-/// An index below `end`.
-pub(in crate::node) fn pick(random: &mut Random, end: usize) -> usize {
-    random.below(end as u32) as usize
-}
-
 fn payload_bytes(packet: &Packet) -> usize {
     let Packet::Values(Exchange::Part(part)) = packet else { return packet.held_bytes() };
     let sizes = part.changes.iter().map(|change| match &change.body {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use gossiper_core::RumorId;
 use tokio::sync::{mpsc, oneshot};
 
-use super::cluster::{Cluster, STEP, for_seeds, pick, text};
+use super::cluster::{Cluster, STEP, for_seeds, text};
 use crate::format::meaning::Draft;
 use crate::log::{Begin, Found};
 use crate::model::random::Random;
@@ -26,7 +26,7 @@ fn prepare(random: &mut Random) -> Cluster {
     let mut cluster = Cluster::new(NEW + 1);
     cluster.connect_all(0..NEW);
     for number in 0..18 {
-        let (at, topic, payload) = (pick(random, NEW), TOPICS[number % 3], number.to_string());
+        let (at, topic, payload) = (random.index(NEW), TOPICS[number % 3], number.to_string());
         match random.chance(3) {
             true => cluster.change(at, topic, Draft::value(&payload, None), &payload),
             false => _ = cluster.post(at, topic, &payload),
@@ -147,7 +147,7 @@ fn play(random: &mut Random) {
         assert_eq!((damage.open as usize, damage.repaired as usize), (open, damaged.len() - open));
     }
 
-    let at = pick(random, NEW);
+    let at = random.index(NEW);
     // A power failure would undo the damage, which is only in the bytes that readers see.
     cluster.hosts[at].disk = cluster.hosts[at].disk.copy();
     cluster.crash(at);

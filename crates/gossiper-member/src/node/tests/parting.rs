@@ -6,7 +6,7 @@ use std::time::Duration;
 use gossiper_core::Frame;
 use tokio::sync::oneshot;
 
-use super::cluster::{Cluster, STEP, for_seeds, pick};
+use super::cluster::{Cluster, STEP, for_seeds};
 use crate::format::packet::Packet;
 use crate::format::record::Record;
 use crate::model::random::Random;
@@ -112,7 +112,7 @@ fn a_node_that_stops_confirms_what_it_has_not_acknowledged_yet() {
 #[test]
 fn a_node_stops_once_all_its_peers_have_its_messages_whatever_is_lost() {
     for_seeds(24, |random| {
-        let size = 2 + pick(random, 3);
+        let size = 2 + random.index(3);
         let (mut cluster, mut luck) = (Cluster::new(size), Random(random.bits().into()));
         cluster.loses = Box::new(move |it| matches!(it, Packet::Frame { .. }) && luck.chance(3));
         let only_here = |cluster: &Cluster| {
@@ -123,13 +123,13 @@ fn a_node_stops_once_all_its_peers_have_its_messages_whatever_is_lost() {
             only_here
         };
         for _ in 0..8 {
-            let peer = 1 + pick(random, size - 1);
+            let peer = 1 + random.index(size - 1);
             match cluster.neighbors(0).contains(&peer) {
                 true => cluster.disconnect(0, peer),
                 false => cluster.connect(0, peer),
             }
             cluster.run_for(STEP * random.below(20));
-            publish(&mut cluster, 0, pick(random, 4));
+            publish(&mut cluster, 0, random.index(4));
             only_here(&cluster);
         }
         let owed = only_here(&cluster);

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use gossiper_core::{NodeId, RumorId, Shape};
 use tokio::sync::{mpsc, oneshot};
 
-use super::cluster::{Cluster, Link, STEP, for_seeds, pick};
+use super::cluster::{Cluster, Link, STEP, for_seeds};
 use crate::cluster::links::Event;
 use crate::format::census::{Census, Kind, Tally, Wanted};
 use crate::format::packet::Packet;
@@ -63,7 +63,7 @@ struct World {
 
 impl World {
     fn new(random: &mut Random) -> Self {
-        let (size, is_sparse) = (3 + pick(random, 4), random.chance(2));
+        let (size, is_sparse) = (3 + random.index(4), random.chance(2));
         // The larger answers don't fit into one packet together.
         let bytes = if random.chance(2) { 700_000 } else { 1 };
         let listeners = |at| Listeners { count: at as u64, name: vec![at as u8; bytes].into() };
@@ -140,14 +140,14 @@ impl World {
     fn disturb(&mut self, random: &mut Random) {
         self.is_undisturbed = false;
         if random.chance(3) {
-            let at = pick(random, self.size);
+            let at = random.index(self.size);
             self.cluster.crash(at);
             self.at_start[at] = self.cluster.ids(at);
             self.configure(at);
             self.heal();
         }
         if random.chance(2) {
-            let (at, is_noticed) = (pick(random, self.size), random.chance(2));
+            let (at, is_noticed) = (random.index(self.size), random.chance(2));
             for peer in self.peers(at) {
                 if is_noticed {
                     self.cluster.disconnect(at, peer)
@@ -165,11 +165,11 @@ impl World {
 
     /// Publishes messages, and asks each question at one node.
     fn play_round(&mut self, random: &mut Random) {
-        let asker = pick(random, self.size);
+        let asker = random.index(self.size);
         let (began, at_first) = (self.cluster.now.at, self.holdings());
         for _ in 0..1 + random.below(8) {
             self.cluster.run_for(STEP * (1 + random.below(30)));
-            self.publish(pick(random, self.size));
+            self.publish(random.index(self.size));
         }
         self.cluster.run_for(if self.is_undisturbed { SECOND } else { STEP * random.below(100) });
 
@@ -254,7 +254,7 @@ impl World {
         let named = Vec::from_iter((0..self.size).filter(|_| names_some && random.chance(2)));
         let mut expected = self.reach(at);
         expected.retain(|it| named.is_empty() || named.contains(it));
-        let Message { id, published, .. } = self.messages[pick(random, self.messages.len())];
+        let Message { id, published, .. } = self.messages[random.index(self.messages.len())];
         let members = named.iter().map(|&it| self.cluster.number(it)).collect();
         let question = Question { query: 0, message: Some(id), members };
         let (before, began) = (self.holdings(), self.cluster.now);
@@ -316,10 +316,10 @@ impl World {
     /// A member says that it has a message only when that would survive a power failure.
     fn check_holders(&mut self, at: usize, random: &mut Random) {
         self.publish(at);
-        let age = if random.chance(2) { 0 } else { pick(random, self.messages.len()) };
+        let age = if random.chance(2) { 0 } else { random.index(self.messages.len()) };
         let Message { id, ref payload, .. } = self.messages[self.messages.len() - 1 - age];
         let (holders, mut answers) = mpsc::unbounded_channel();
-        self.cluster.pass(at, Input::Ask { id, count: 1 + pick(random, self.size), holders });
+        self.cluster.pass(at, Input::Ask { id, count: 1 + random.index(self.size), holders });
         let (reach, mut holders) = (self.reach(at), BTreeSet::new());
         let end = self.cluster.now.at + SECOND;
         let mut expected = None;

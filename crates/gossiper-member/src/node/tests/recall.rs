@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use super::cluster::{Cluster, for_seeds, pick};
+use super::cluster::{Cluster, for_seeds};
 use crate::format::attempts::{LISTED_MAX, Rest};
 use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
@@ -105,8 +105,8 @@ fn slow_all_nodes_learn_all_keys_in_whichever_order_they_meet() {
         (0..KEYS).for_each(|number| cluster.change(number % 3, "t", request(number), ""));
         cluster.run_for(2 * SECOND);
         for _ in 0..6 {
-            let one = pick(random, SIZE);
-            let other = (one + 1 + pick(random, SIZE - 1)) % SIZE;
+            let one = random.index(SIZE);
+            let other = (one + 1 + random.index(SIZE - 1)) % SIZE;
             let is_lossy = random.chance(2);
             cluster.loses = Box::new(move |it| is_lossy && matches!(it, Packet::Recalled { .. }));
             cluster.connect(one, other);

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, STEP, for_seeds, pick};
+use super::cluster::{Cluster, STEP, for_seeds};
 use crate::cluster::links::{Event, IDLE_TIMEOUT};
 use crate::log::Begin;
 use crate::model::random::Random;
@@ -16,10 +16,10 @@ const RESTORED: usize = 0;
 
 /// Publishes a few messages or many, or none. Returns their payloads, which begin with the name of the `phase`.
 fn publish(cluster: &mut Cluster, at: usize, phase: &str, random: &mut Random) -> Vec<String> {
-    let count = [0, 1, 2, 3, 5, 24][pick(random, 6)];
+    let count = [0, 1, 2, 3, 5, 24][random.index(6)];
     let payloads = Vec::from_iter((0..count).map(|number| format!("{phase} {number}")));
     for payload in &payloads {
-        let bytes = [0, 300, 8_000][pick(random, if count > 5 { 3 } else { 2 })];
+        let bytes = [0, 300, 8_000][random.index(if count > 5 { 3 } else { 2 })];
         cluster.post(at, "t", &(payload.clone() + &" ".repeat(bytes)));
         cluster.run_for(STEP * random.below(3));
     }
@@ -28,7 +28,7 @@ fn publish(cluster: &mut Cluster, at: usize, phase: &str, random: &mut Random) -
 
 /// The cluster at the time of the snapshot, and its messages.
 fn prepare(random: &mut Random) -> (Cluster, Vec<String>) {
-    let size = 2 + pick(random, 2);
+    let size = 2 + random.index(2);
     let mut cluster = Cluster::new(size);
     cluster.connect_all(0..size);
     // The messages on an old connection are confirmed at once.

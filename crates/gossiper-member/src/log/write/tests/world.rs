@@ -118,10 +118,6 @@ impl World {
         Now { at: now().at + time, time: now().time + time }
     }
 
-    pub(crate) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.random.below(choices.len() as u32) as usize]
-    }
-
     pub(crate) fn step(&mut self) {
         match self.random.below(20) {
             0..7 => (0..=self.random.below(3)).for_each(|_| self.publish()),
@@ -135,15 +131,15 @@ impl World {
 
     fn publish(&mut self) {
         let (topic, key) = (
-            self.pick(&TOPICS[TOPICS.len() - self.spread.0..]),
-            self.pick(&KEYS[KEYS.len() - self.spread.1..]),
+            self.random.pick(&TOPICS[TOPICS.len() - self.spread.0..]),
+            self.random.pick(&KEYS[KEYS.len() - self.spread.1..]),
         );
-        let origin = NodeId(self.pick(&[1, 2, 3]));
-        let payload = vec![self.pick(&[1, 2]); self.pick(&[1, 1, 400])];
+        let origin = NodeId(self.random.pick(&[1, 2, 3]));
+        let payload = vec![self.random.pick(&[1, 2]); self.random.pick(&[1, 1, 400])];
         // The publisher has seen as much as the node, or as the peer.
         let log = if self.random.chance(2) { self.log() } else { self.peer.log() }.clone();
         // No TTL ends at a tick.
-        let ttl_ms = self.pick(&[None, None, None, Some(0), Some(2_500), Some(9_500)]);
+        let ttl_ms = self.random.pick(&[None, None, None, Some(0), Some(2_500), Some(9_500)]);
         let (name, time) = (self.random.below(4).to_string(), self.now().wall());
         let mut drafts = match self.random.below(16) {
             0 => [log.removals_ahead(topic, time), log.clearing(topic, time)].concat(),
@@ -208,7 +204,7 @@ impl World {
     /// The node fetches a batch of previews, while the peer's keys change. It then has the peer's values.
     fn fetch(&mut self) {
         let mut export = Export::new(&self.log().coverage(), &self.checkpoints);
-        let (bytes, now) = (self.pick(&[1, 500, 1 << 20]), self.now());
+        let (bytes, now) = (self.random.pick(&[1, 500, 1 << 20]), self.now());
         let (mut coverage, mut has_changes, mut guard) = (Vec::new(), false, Guard::default());
         loop {
             guard.step();
@@ -243,7 +239,7 @@ impl World {
     fn wait(&mut self) {
         // A watcher that stalls for so long falls behind the journal.
         let is_long = self.ms < HOUR_MS as u64 / 2 && self.random.chance(12);
-        self.ms += if is_long { 700_000 } else { self.pick(&[1_000, 3_000, 8_000]) };
+        self.ms += if is_long { 700_000 } else { self.random.pick(&[1_000, 3_000, 8_000]) };
         let now = self.now();
         self.peer.tick(now);
         self.log().sources().now = now;

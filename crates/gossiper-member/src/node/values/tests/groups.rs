@@ -7,7 +7,7 @@ use gossiper_core::Shape;
 
 use super::*;
 use crate::node::Input;
-use crate::node::tests::cluster::{for_seeds, pick};
+use crate::node::tests::cluster::for_seeds;
 
 /// Gives a node the member list of a large cluster, in which these members are down.
 fn list_members(cluster: &mut Cluster, at: usize, down: &[usize]) {
@@ -22,13 +22,13 @@ fn list_members(cluster: &mut Cluster, at: usize, down: &[usize]) {
 }
 
 fn play(random: &mut Random) {
-    let (size, is_sparse) = (3 + pick(random, 4), random.chance(2));
+    let (size, is_sparse) = (3 + random.index(4), random.chance(2));
     let mut cluster = Cluster::new(size);
     // Each node names one of the two before it, and the first one names the second.
     let seed =
         |at: usize| if at == 0 { 1 } else { at - 1 - usize::from(at > 1 && random.chance(4)) };
     let seeds = Vec::from_iter((0..size).map(seed));
-    let waiter = pick(random, size);
+    let waiter = random.index(size);
     for (at, &seed) in seeds.iter().enumerate() {
         cluster.set_seeds(at, &[Some(seed), None][..if at == waiter { 2 } else { 1 }]);
     }

@@ -34,11 +34,11 @@ struct Watcher {
 
 impl Watcher {
     fn new(world: &mut World) -> Self {
-        let patterns = Vec::from_iter(world.pick(&PATTERNS).iter().map(|&it| it.into()));
+        let patterns = Vec::from_iter(world.random.pick(&PATTERNS).iter().map(|&it| it.into()));
         let selection = Selection::parse(&patterns).unwrap();
         let watch = Watch {
             known: Known::Nothing,
-            prefix: world.pick(&["", "", "p", "p/"]).into(),
+            prefix: world.random.pick(&["", "", "p", "p/"]).into(),
             away: world.random.chance(2).then_some(Duration::from_secs(3_600)),
             skips_renewals: world.random.chance(3),
             takes_any_order: world.random.chance(2),
@@ -52,7 +52,7 @@ impl Watcher {
     fn subscribe(&mut self, world: &mut World, known: Known) {
         let begin = Begin::Watch(Watch { known, ..self.watch.clone() });
         self.cursor = Cursor::new(world.log().clone(), self.selection.clone(), begin);
-        self.cursor.limit_reads(world.pick(&[1, 600, usize::MAX]));
+        self.cursor.limit_reads(world.random.pick(&[1, 600, usize::MAX]));
         (self.wait, self.is_live) = (None, false);
         self.ranks.clear();
     }
@@ -89,9 +89,6 @@ impl Watcher {
     }
 
     fn handle(&mut self, world: &mut World, event: Yield) {
-        // A known bug: if a batch of previews begins with expired values, their ends come ahead of the batch's run.
-        let may_be_early = world.has_previews
-            && matches!(&event, Yield::Ended { ending, .. } if ending.reason == EndReason::Expired);
         match event {
             Yield::Restarted => {
                 self.unmentioned.append(&mut self.values);
@@ -145,7 +142,7 @@ impl Watcher {
             other => panic!("a watcher gets {other:?}"),
         }
         // Hidden messages become visible several at a time, so the world doesn't see each state then.
-        if self.is_live && world.is_ordered && !self.cursor.is_together() && !may_be_early {
+        if self.is_live && world.is_ordered && !self.cursor.is_together() {
             let lasting = |values: &Values| {
                 let selected = values.iter().filter(|it| self.selects(it.0)).map(|it| *it.1);
                 Vec::from_iter(selected.filter(|&id| world.change(id).1.is_none()))
@@ -190,7 +187,7 @@ fn play(mut world: World) {
                 0 => watcher.resume(world),
                 1..5 => watcher.catch_up(world),
                 5..12 => {
-                    let count = world.pick(&[1, 2, 4]);
+                    let count = world.random.pick(&[1, 2, 4]);
                     watcher.read(world, count);
                 }
                 _ => {}

@@ -1,0 +1,282 @@
+//! A subscriber that checks each item against the rules in [the parent module](super).
+
+use std::collections::BTreeSet;
+use std::pin::Pin;
+use std::task::{Context, Waker};
+
+use tokio::sync::futures::OwnedNotified;
+
+use super::super::take;
+use super::Mix;
+use super::nodes::{Blame, Fate, Node};
+use super::publishers::Publishers;
+use crate::format::bookmark::{Bookmark, NAMED_MAX};
+use crate::log::{Begin, Cursor, Step, Yield};
+use crate::model::guard::Guard;
+use crate::model::numbers::Position;
+use crate::model::progress::Progress;
+use crate::model::random::Random;
+use crate::model::selection::Selection;
+
+const PATTERNS: [&str; 7] = ["a.0", "b.1", "a.*", ">", "a.0 b.1", "*.2 b.*", "a.0 a.>"];
+
+/// What the rules need to know about the cluster, and about the node that a subscriber uses.
+#[derive(Clone, Copy)]
+pub(super) struct Place<'a> {
+    pub(super) mix: &'a Mix,
+    pub(super) publishers: &'a Publishers,
+    pub(super) node: &'a Node,
+    pub(super) number: usize,
+}
+
+pub(super) struct Subscriber {
+    pub(super) patterns: &'static str,
+    selection: Selection,
+    /// Whether each topic is selected.
+    topics: Vec<bool>,
+    pub(super) node: usize,
+    cursor: Cursor,
+    /// Where the history ends, until the cursor says that it is over.
+    history_end: Option<Position>,
+    live_after: Position,
+    waiting: Option<Pin<Box<OwnedNotified>>>,
+    /// The bookmarks at which it has resumed.
+    bookmarks: Vec<Bookmark>,
+    has_moved: bool,
+    /// Covers the messages that it had got when it last resumed.
+    brought: Progress,
+    got: BTreeSet<usize>,
+    /// The messages that were skipped when it got a notice. It must still get them where they are.
+    delayed: BTreeSet<usize>,
+    /// The messages that were gone when it got a notice.
+    forgiven: BTreeSet<usize>,
+    /// The messages that were gone when it last read to the end of this node's log.
+    settled: BTreeSet<usize>,
+    /// The messages that lay in front of a discarded one when this cursor gave a notice. The notice also stands for their loss.
+    warned: Vec<usize>,
+}
+
+impl Subscriber {
+    pub(super) fn new(place: Place<'_>, is_from_start: bool, random: &mut Random) -> Self {
+        let (log, patterns) = (place.node.log(), random.pick(&PATTERNS));
+        let selection =
+            Selection::parse(&Vec::from_iter(patterns.split(' ').map(Into::into))).unwrap();
+        let begin = if is_from_start { Begin::Start } else { Begin::Now };
+        let (got, delayed, forgiven, settled) = Default::default();
+        let mut new = Self {
+            patterns,
+            topics: place.publishers.topics.iter().map(|it| selection.has(it)).collect(),
+            cursor: Cursor::new(log.clone(), selection.clone(), begin),
+            selection,
+            node: place.number,
+            history_end: Some(log.end().1),
+            live_after: Position::START,
+            waiting: None,
+            bookmarks: Vec::new(),
+            has_moved: false,
+            brought: Progress::default(),
+            got,
+            delayed,
+            forgiven,
+            settled,
+            warned: Vec::new(),
+        };
+        if !is_from_start {
+            // A host sends such a subscriber its first position.
+            new.bookmark();
+            let is_kept = |&at: &usize| matches!(place.node.fates[at], Fate::Kept(_));
+            new.got = new.wanted(place).filter(is_kept).collect();
+            new.excuse(place);
+            new.settle(place);
+        }
+        new
+    }
+
+    fn wants(&self, at: usize, place: Place<'_>) -> bool {
+        let message = &place.publishers.all[at];
+        self.topics[message.topic] && !message.is_removal
+    }
+
+    fn wanted(&self, place: Place<'_>) -> impl Iterator<Item = usize> {
+        (0..place.publishers.all.len()).filter(move |&at| self.wants(at, place))
+    }
+
+    pub(super) fn bookmark(&mut self) -> Bookmark {
+        let bookmark = self.cursor.bookmark();
+        assert_eq!(bookmark.to_string().parse().as_ref(), Ok(&bookmark));
+        bookmark
+    }
+
+    /// Whether a bookmark can say that this message was read. It never passes a gap, and names only so many publishers.
+    fn is_named(&self, at: usize, Place { publishers, mix, .. }: Place<'_>) -> bool {
+        let message = &publishers.all[at];
+        let mut earlier = publishers.of(message.id.origin).take_while(|&it| it <= at);
+        mix.publishers as usize <= NAMED_MAX
+            && !message.is_forgotten
+            && !earlier.any(|it| publishers.all[it].is_skipped)
+    }
+
+    /// Resumes with the bookmark alone, or as a reader does: with several bookmarks, or after an acknowledgement.
+    pub(super) fn resume(&mut self, mut bookmark: Bookmark, place: Place<'_>, random: &mut Random) {
+        let open = |begin| Cursor::new(place.node.log().clone(), self.selection.clone(), begin);
+        let earlier = self.bookmarks.get(random.below(4) as usize).cloned();
+        self.cursor = match earlier {
+            Some(earlier) if random.chance(3) => {
+                let mut reader = open(Begin::AfterAll(vec![earlier]));
+                reader.acknowledge(&bookmark).expect("each node can use a bookmark");
+                bookmark = reader.bookmark_in_full();
+                open(Begin::AfterAll(vec![bookmark.clone()]))
+            }
+            Some(earlier) if random.chance(2) => {
+                open(Begin::AfterAll(vec![earlier, bookmark.clone()]))
+            }
+            _ => open(Begin::After(bookmark.clone())),
+        };
+        self.cursor.limit_reads(random.pick(&[1, 1_000, usize::MAX]));
+        self.bookmarks.insert(0, bookmark);
+        self.brought = self.got.iter().map(|&at| place.publishers.all[at].id).collect();
+        if self.node != place.number {
+            (self.has_moved, self.settled) = (true, BTreeSet::new());
+        }
+        (self.node, self.waiting, self.warned) = (place.number, None, Vec::new());
+        (self.history_end, self.live_after) = (Some(place.node.log().end().1), Position::START);
+    }
+
+    /// Reads up to `max` items. `has_resumed` says that the log is as it was when the cursor began.
+    pub(super) fn read(&mut self, max: usize, has_resumed: bool, place: Place<'_>) {
+        let mut context = Context::from_waker(Waker::noop());
+        let is_asleep =
+            self.waiting.take().is_some_and(|mut it| it.as_mut().poll(&mut context).is_pending());
+        let (log, mut count, mut guard) = (place.node.log(), 0, Guard::default());
+        while count < max {
+            guard.step();
+            match self.cursor.step() {
+                Step::Yield(next) => {
+                    assert!(!is_asleep, "nothing has woken the subscriber for {next:?}");
+                    self.check(next, has_resumed, place);
+                    count += 1;
+                }
+                Step::Load(found) => self.cursor.loaded(log.load_all(found).unwrap()),
+                Step::Wait(news) => {
+                    self.waiting = Some(Box::pin(news));
+                    return self.check_end(place);
+                }
+                Step::Closed => panic!("the log is open"),
+            }
+        }
+    }
+
+    fn check(&mut self, next: Yield, has_resumed: bool, place: Place<'_>) {
+        match next {
+            Yield::Message(position, stored) => {
+                assert!(self.history_end.is_none_or(|end| position <= end), "`Live` is late");
+                assert!(position > self.live_after, "`Live` was early");
+                let at = place.publishers.indexes[&stored.id];
+                assert_eq!(stored.record, place.publishers.all[at].record);
+                self.check_message(at, place);
+            }
+            Yield::Truncated(_) => {
+                // A position and the progress from another node don't add up for messages that are discarded later.
+                let is_exact = !place.mix.has_forks && (has_resumed || !self.has_moved);
+                assert!(!is_exact || self.may_have_missed(place), "a notice has no reason");
+                self.excuse(place);
+                let last = place.node.log().lock().topics.discards.last;
+                let is_before =
+                    |&at: &usize| matches!(place.node.fates[at], Fate::Kept(it) if it < last);
+                self.warned = self.wanted(place).filter(is_before).collect();
+            }
+            Yield::Live => self.live_after = self.history_end.take().expect("`Live` comes once"),
+            other => panic!("a subscriber gets {other:?}"),
+        }
+    }
+
+    fn check_message(&mut self, at: usize, place: Place<'_>) {
+        let Place { publishers, mix, .. } = place;
+        let message = &publishers.all[at];
+        assert!(self.wants(at, place), "message {at} isn't selected");
+        let is_fine = self.got.insert(at) || self.has_moved && !self.is_named(at, place);
+        assert!(is_fine, "message {at} comes again");
+        let mut earlier = publishers.of(message.id.origin).take_while(|&it| it < at);
+        let omitted = earlier.find(|&it| {
+            if place.node.fates[it] == Fate::Discarded && self.warned.contains(&it) {
+                self.forgiven.insert(it);
+            }
+            self.wants(it, place) && !publishers.all[it].is_forgotten && !self.knows_of(it)
+        });
+        let is_in_order = omitted.is_none() || mix.is_stormy || message.is_forgotten;
+        assert!(is_in_order, "message {at} overtakes {omitted:?} without a notice");
+    }
+
+    fn knows_of(&self, at: usize) -> bool {
+        self.got.contains(&at) || self.forgiven.contains(&at) || self.delayed.contains(&at)
+    }
+
+    /// A notice explains the messages that the node can't deliver in their turn.
+    fn excuse(&mut self, place: Place<'_>) {
+        self.delayed.extend(&place.node.skipped);
+        for (at, fate) in place.node.fates.iter().enumerate() {
+            if is_gone(*fate) || place.publishers.all[at].is_forgotten {
+                self.forgiven.insert(at);
+            }
+        }
+    }
+
+    fn may_have_missed(&self, place: Place<'_>) -> bool {
+        let Place { publishers, node, .. } = place;
+        publishers.all.iter().enumerate().any(|(at, message)| {
+            let is_selected = self.topics[message.topic];
+            let is_concerned = match (node.fates[at], node.blames.get(&at)) {
+                (Fate::Skipped, _) => return true,
+                (_, Some(Blame::AnyTopic)) => true,
+                (Fate::Discarded, _) | (_, Some(Blame::OwnTopic)) => is_selected,
+                _ => false,
+            };
+            is_concerned
+                && match self.has_moved {
+                    true => !self.brought.covers(message.id) || !self.is_named(at, place),
+                    false => !self.got.contains(&at) && !self.settled.contains(&at),
+                }
+        })
+    }
+
+    fn settle(&mut self, place: Place<'_>) {
+        self.settled
+            .extend((0..place.node.fates.len()).filter(|&at| is_gone(place.node.fates[at])));
+    }
+
+    fn check_end(&mut self, place: Place<'_>) {
+        assert_eq!(self.history_end, None, "the subscriber waits without `Live`");
+        for at in self.wanted(place) {
+            let fate = place.node.fates[at];
+            let is_fine = match fate {
+                Fate::Missing | Fate::Hidden => true,
+                _ if place.publishers.all[at].is_forgotten && self.cursor.has_doubt() => true,
+                Fate::Skipped => self.knows_of(at),
+                _ => self.got.contains(&at) || self.forgiven.contains(&at),
+            };
+            assert!(is_fine, "the subscriber misses message {at}, which is {fate:?}");
+        }
+        self.settle(place);
+    }
+
+    /// The lag counts the messages that are to come. The position alone finds them, unless the cursor is ahead of it.
+    pub(super) fn check_outlook(&mut self, place: Place<'_>) {
+        let log = place.node.log();
+        let rest =
+            |mut cursor| Vec::from_iter(take(log, &mut cursor, usize::MAX).into_iter().flatten());
+        let open = |at| Cursor::new(log.clone(), self.selection.clone(), Begin::After(at));
+        let bookmark = self.cursor.bookmark();
+        let expected = rest(open(bookmark.clone()));
+        // Silent messages count, too.
+        if !place.mix.has_removals {
+            assert_eq!(open(bookmark.clone()).behind(100_000), expected.len(), "the lag");
+        }
+        if !self.cursor.is_ahead() && log.knows(bookmark.epoch, bookmark.position) {
+            assert_eq!(rest(open(Bookmark { read: None, ..bookmark })), expected, "the position");
+        }
+    }
+}
+
+fn is_gone(fate: Fate) -> bool {
+    matches!(fate, Fate::Discarded | Fate::GivenUp)
+}
