@@ -382,6 +382,12 @@ impl Model {
         Ok(())
     }
 
+    /// Checks that a node without garbage `has` no message that a removal has taken.
+    pub(super) fn check_freed(&self, has: &BTreeMap<Id, Kept>) -> Result<(), String> {
+        let left = self.known().find(|it| has.contains_key(&it.id) && self.is_removed(it));
+        left.map_or(Ok(()), |message| Err(format!("it never frees {message:?}")))
+    }
+
     /// Checks that the node has dropped all that it must at a tick.
     pub(super) fn check_limits(&self) -> Result<(), String> {
         let mut evictable = 0;

@@ -366,7 +366,8 @@ impl Run {
         self.say(|| "compaction".into());
         for _ in 0..self.random.below(40) {
             if self.writer.collect_garbage().is_none() && !self.writer.compact().unwrap() {
-                break;
+                let has = clients::kept(self.log(), |id| self.model.is_settled(id));
+                return self.model.check_freed(&has).unwrap_or_else(|error| panic!("{error}"));
             }
         }
     }

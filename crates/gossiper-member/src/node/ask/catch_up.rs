@@ -142,3 +142,23 @@ impl CatchUps {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::ranges::digests_of;
+
+    #[test]
+    fn a_wait_passes_over_missing_messages_only_if_all_of_them_were_skipped() {
+        let digest = |bits: u64| {
+            let id = |sequence| RumorId { origin: NodeId(1), incarnation: 1, sequence };
+            digests_of((1..=5).filter(|it| bits >> (it - 1) & 1 == 1).map(id)).remove(0)
+        };
+        for (missing, skipped) in (1..32).flat_map(|one| (1..32).map(move |other| (one, other))) {
+            let waiter = Waiter { members: oneshot::channel().0, stored: oneshot::channel().0 };
+            let mut catch_up = CatchUp::new(waiter, Instant::now());
+            catch_up.on_skipped(&digest(skipped));
+            assert_eq!(catch_up.was_skipped(&digest(missing)), missing & !skipped == 0);
+        }
+    }
+}

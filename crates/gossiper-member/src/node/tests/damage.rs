@@ -145,6 +145,7 @@ fn play(random: &mut Random) {
     for (at, damaged) in damaged.iter().enumerate() {
         let (damage, open) = (cluster.hosts[at].log.damage(), all.len() - kept.len());
         assert_eq!((damage.open as usize, damage.repaired as usize), (open, damaged.len() - open));
+        assert_eq!(cluster.hosts[at].log.damaged_files().is_empty(), open == 0);
     }
 
     let at = random.index(NEW);

@@ -9,6 +9,8 @@
 //! - It gets a notice only if it may have missed something, and a restart doesn't repeat one.
 //! - It learns once that the history is over, and news wakes it.
 //!
+//! A node that tells a peer the topics of lost messages never omits a message's own topic.
+//!
 //! A run that fails prints its seed and its steps.
 
 use std::collections::BTreeMap;
@@ -321,6 +323,7 @@ impl Run {
         for _ in 0..2 {
             Subscriber::new(place, true, random).read(usize::MAX, true, place);
         }
+        place.node.check_attributions(place.publishers, random);
         let (log, mut kept) = (place.node.log(), BTreeMap::new());
         for (fate, message) in iter::zip(&place.node.fates, &place.publishers.all) {
             if let Fate::Kept(position) = *fate
@@ -358,6 +361,30 @@ fn subscribers_get_each_message_or_a_notice_wherever_they_resume() {
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_subscribers_get_each_message_or_a_notice_wherever_they_resume() {
     play(4..50);
+}
+
+/// The notes have room for the last discarded ids of only so many topics.
+#[test]
+#[ignore = "a long simulation, which .ci/slow runs"]
+fn slow_a_restarted_node_attributes_the_messages_of_more_topics_than_its_notes_name() {
+    let Run { mut random, mix, now, .. } = Run::new(0);
+    let mix =
+        Mix { topics: 3_000, restarts_one_in: 0, has_values: false, has_removals: false, ..mix };
+    let mut publishers = Publishers::new(mix.topics);
+    let mut node = Node::new(keeping(0), &mut random, now);
+    for _ in 0..3 {
+        for _ in 0..4_000 {
+            publishers.publish(NodeId(1 + u64::from(random.below(8))), &mix, &mut random, now);
+            node.fates.push(Fate::Missing);
+            node.receive(node.fates.len() - 1, &publishers, now);
+        }
+        node.settle(&mut publishers);
+        node.writer.tick(now);
+        finish(|| node.writer.compact().unwrap());
+        node.restart(random.chance(2), &mut random, now);
+        node.settle(&mut publishers);
+        (0..10).for_each(|_| node.check_attributions(&publishers, &mut random));
+    }
 }
 
 /// The sums of a bookmark stand for the publishers that it can't name, even if some of their messages have expired.

@@ -6,6 +6,7 @@ use std::mem;
 use gossiper_core::RumorId;
 
 use super::publishers::Publishers;
+use crate::format::attribution::TopicLosses;
 use crate::format::source::Source;
 use crate::log::Log;
 use crate::log::write::Writer;
@@ -13,7 +14,7 @@ use crate::model::guard::finish;
 use crate::model::numbers::Position;
 use crate::model::progress::Progress;
 use crate::model::random::Random;
-use crate::model::ranges::stream_of;
+use crate::model::ranges::{digests_of, stream_of};
 use crate::model::retention::Retentions;
 use crate::model::time::Now;
 use crate::store::faulty::Faulty;
@@ -103,6 +104,22 @@ impl Node {
             self.disk.lose_power();
         }
         self.writer = open(&self.disk, &self.retentions, random, now);
+    }
+
+    /// Asks the node for the topics of a few messages that it no longer has.
+    pub(super) fn check_attributions(&self, publishers: &Publishers, random: &mut Random) {
+        for _ in 0..self.fates.len().min(8) {
+            let at = random.index(self.fates.len());
+            let message = &publishers.all[at];
+            if !matches!(self.fates[at], Fate::Discarded | Fate::GivenUp) || message.is_removal {
+                continue;
+            }
+            let (rumors, topic) = (digests_of([message.id]), message.record.topic());
+            let attribution = self.log().attribute(rumors.iter());
+            let TopicLosses { named, crowd } = attribution.topics_of(&rumors);
+            let is_named = named.contains_key(topic) || crowd.topics.may_have(topic);
+            assert!(is_named || !attribution.explains(&rumors[0]), "message {at} is in {topic}");
+        }
     }
 
     /// Finishes the node's work, and brings the fates up to date. Other tests check which messages a node keeps.
