@@ -107,8 +107,8 @@ fn each_limit_is_the_largest_size_that_survives() {
     });
     assert_limit(TOPIC_BYTES_MAX, |len| {
         let topics = [("a".repeat(len).into(), Progress::from_iter([id(1, 1)]))].into();
-        Attribution::take(written(|out| Attribution { topics, ..Attribution::default() }.put(out)))
-            .is_ok()
+        let attribution = Attribution { topics, ..Attribution::default() };
+        Attribution::take(written(|out| attribution.put(out))) == Ok(attribution)
     });
 }
 

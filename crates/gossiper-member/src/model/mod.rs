@@ -10,5 +10,7 @@ pub mod progress;
 pub mod random;
 pub mod ranges;
 pub mod retention;
+#[cfg(test)]
+pub(crate) mod seeds;
 pub mod selection;
 pub mod time;

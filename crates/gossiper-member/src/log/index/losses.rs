@@ -31,9 +31,9 @@ pub(crate) mod gaps;
 
 /// How many recent losses get a notice of their own. With only one notice at the last loss, a subscriber
 /// could change nodes before it gets there.
-const NOTICES_MAX: usize = 16;
+pub(in crate::log) const NOTICES_MAX: usize = 16;
 /// How many topics have notices of their own. Beyond that, those with the oldest notices join the crowd.
-const TOPICS_MAX: usize = if cfg!(test) { 64 } else { 16_384 };
+pub(in crate::log) const TOPICS_MAX: usize = if cfg!(test) { 64 } else { 16_384 };
 
 /// Messages that later ones no longer wait for.
 #[derive(Clone, Debug, Default)]

@@ -27,6 +27,7 @@ use crate::model::numbers::Offset;
 use crate::model::random::{Random, hash};
 use crate::model::ranges::stream_of;
 use crate::model::retention::Retentions;
+use crate::model::seeds::for_seeds;
 use crate::model::selection::Selection;
 use crate::model::time::Now;
 use crate::node::past::Past;
@@ -454,13 +455,10 @@ impl Subscriber {
     }
 }
 
-/// Plays a generated case for each of so many seeds. The output of a test that fails ends with the seed.
-pub(in crate::node) fn for_seeds(count: u64, mut play: impl FnMut(&mut Random)) {
-    for seed in 0..count {
-        println!("seed {seed}");
-        // The first numbers of neighboring seeds would depend on each other.
-        play(&mut Random(hash(seed, 1)));
-    }
+/// Plays a generated case for each of so many seeds.
+pub(in crate::node) fn for_cases(count: u64, mut play: impl FnMut(&mut Random)) {
+    // The first numbers of neighboring seeds would depend on each other.
+    for_seeds(0..count, |seed| play(&mut Random(hash(seed, 1))));
 }
 
 fn payload_bytes(packet: &Packet) -> usize {

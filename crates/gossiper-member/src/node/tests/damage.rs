@@ -9,7 +9,7 @@ use std::time::Duration;
 use gossiper_core::RumorId;
 use tokio::sync::{mpsc, oneshot};
 
-use super::cluster::{Cluster, STEP, for_seeds, text};
+use super::cluster::{Cluster, STEP, for_cases, text};
 use crate::format::meaning::Draft;
 use crate::log::{Begin, Found};
 use crate::model::random::Random;
@@ -158,5 +158,5 @@ fn play(random: &mut Random) {
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_subscribers_get_each_message_of_which_any_member_has_an_intact_copy() {
-    for_seeds(10, play);
+    for_cases(10, play);
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use gossiper_core::Frame;
 use tokio::sync::oneshot;
 
-use super::cluster::{Cluster, STEP, for_seeds};
+use super::cluster::{Cluster, STEP, for_cases};
 use crate::format::packet::Packet;
 use crate::format::record::Record;
 use crate::model::random::Random;
@@ -111,7 +111,7 @@ fn a_node_that_stops_confirms_what_it_has_not_acknowledged_yet() {
 
 #[test]
 fn a_node_stops_once_all_its_peers_have_its_messages_whatever_is_lost() {
-    for_seeds(24, |random| {
+    for_cases(24, |random| {
         let size = 2 + random.index(3);
         let (mut cluster, mut luck) = (Cluster::new(size), Random(random.bits().into()));
         cluster.loses = Box::new(move |it| matches!(it, Packet::Frame { .. }) && luck.chance(3));

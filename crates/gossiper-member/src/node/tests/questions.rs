@@ -12,7 +12,7 @@ use bytes::Bytes;
 use gossiper_core::{NodeId, RumorId, Shape};
 use tokio::sync::{mpsc, oneshot};
 
-use super::cluster::{Cluster, Link, STEP, for_seeds};
+use super::cluster::{Cluster, Link, STEP, for_cases};
 use crate::cluster::links::Event;
 use crate::format::census::{Census, Kind, Tally, Wanted};
 use crate::format::packet::Packet;
@@ -350,5 +350,5 @@ fn play(random: &mut Random) {
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_the_answers_to_all_questions_agree_with_the_state_of_the_cluster() {
-    for_seeds(16, play);
+    for_cases(16, play);
 }

@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use super::cluster::{Cluster, for_seeds};
+use super::cluster::{Cluster, for_cases};
 use crate::format::attempts::{LISTED_MAX, Rest};
 use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
@@ -98,7 +98,7 @@ fn a_peer_that_has_never_heard_of_the_messages_does_not_end_the_search() {
 fn slow_all_nodes_learn_all_keys_in_whichever_order_they_meet() {
     const SIZE: usize = 4;
     const KEYS: usize = 12;
-    for_seeds(24, |random| {
+    for_cases(24, |random| {
         let default = Retention { count: 1, ..Retention::default() };
         let mut cluster = Cluster::retaining(SIZE, Retentions { default, ..Retentions::default() });
         (0..SIZE).for_each(|at| (0..at).for_each(|other| cluster.introduce(at, other)));

@@ -12,13 +12,14 @@ use std::time::Duration;
 use gossiper_core::Shape;
 use tokio::sync::{mpsc, oneshot};
 
-use super::cluster::{Cluster, for_seeds};
+use super::cluster::Cluster;
 use super::recall::request;
 use crate::cluster::links::Event;
 use crate::format::packet::Packet;
 use crate::format::survey::Question;
-use crate::model::random::Random;
+use crate::model::random::{Random, hash};
 use crate::model::retention::{Retention, Retentions};
+use crate::model::seeds::for_seeds;
 use crate::node::{Input, Waiter};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -165,6 +166,7 @@ impl Case {
         };
         let count = |at: usize| cluster.ids(at).len();
         assert!(NEW.map(count).all(|it| it >= expected), "{:?}", Vec::from_iter(NEW.map(count)));
+        // A flood that came back around a cycle would go on in every step, and exceed this many times over.
         assert!(floods.get() < 2_000, "{} packets have flooded the cluster", floods.get());
     }
 }
@@ -172,16 +174,15 @@ impl Case {
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_a_new_node_gives_up_on_exactly_the_messages_that_no_member_has() {
-    let mut number = 0;
-    for_seeds(48, |random| {
+    for_seeds(0..48, |seed| {
+        let number = seed as usize % 48;
         let copies = [Copies::Nowhere, Copies::AtPresentMember, Copies::AtAbsentMember][number % 3];
         let (is_sparse, is_evicted) = (number / 3 % 2 == 1, number / 6 % 2 == 1);
         // In a large cluster, the new nodes would be cut off without the teller.
         let last = if is_sparse { Upset::PeersReconnect } else { Upset::TellerLeaves };
         let upset = [None, Some(Upset::PeersReconnect), None, Some(last)][number / 12];
-        number += 1;
         let case = Case { is_sparse, copies, is_evicted, upset };
         println!("{case:?}");
-        case.play(random);
+        case.play(&mut Random(hash(seed, 1)));
     });
 }

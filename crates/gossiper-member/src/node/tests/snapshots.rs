@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, STEP, for_seeds};
+use super::cluster::{Cluster, STEP, for_cases};
 use crate::cluster::links::{Event, IDLE_TIMEOUT};
 use crate::log::Begin;
 use crate::model::random::Random;
@@ -39,6 +39,7 @@ fn prepare(random: &mut Random) -> (Cluster, Vec<String>) {
 }
 
 fn play(random: &mut Random) {
+    // Nodes can't be cloned, so the snapshot is a second cluster from the same seed.
     let (snapshot, _) = prepare(&mut random.clone());
     let (mut cluster, mut once) = prepare(random);
     let peers = cluster.neighbors(RESTORED);
@@ -54,7 +55,9 @@ fn play(random: &mut Random) {
     // The machine's clock is set before one of the next phases, or never.
     let is_set_at = random.below(6);
     let set_clock = |cluster: &mut Cluster, phase| {
-        cluster.skews_s[RESTORED] *= i64::from(phase != is_set_at);
+        if phase == is_set_at {
+            cluster.skews_s[RESTORED] = 0;
+        }
     };
     set_clock(&mut cluster, 0);
     let mut doubtful = publish(&mut cluster, RESTORED, "unaware", random);
@@ -100,5 +103,5 @@ fn play(random: &mut Random) {
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_a_restored_machine_loses_no_message_under_an_id_that_is_taken() {
-    for_seeds(24, play);
+    for_cases(24, play);
 }

@@ -27,6 +27,7 @@ impl Wake for Overtaker {
             log.await_wakeups();
             _ = done.send(());
         });
+        // A slow machine can only hide a mistake here. It never fails the test.
         let has_overtaken = is_done.recv_timeout(Duration::from_millis(100)).is_ok();
         *self.has_overtaken.lock().unwrap() = Some(has_overtaken);
     }

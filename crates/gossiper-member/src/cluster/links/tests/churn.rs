@@ -1,14 +1,75 @@
 //! Generated operations and faults. After each round of them, the cluster must [settle](rules::check_settled).
 
 use std::ops::Range;
-use std::panic::{self, AssertUnwindSafe};
 
 use super::network::{Folder, Network, SECRET};
 use super::*;
+use crate::model::seeds::for_seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// How long a cluster may take to settle. Dials to many silent members time out one after another.
 const SETTLES_WITHIN: Duration = Duration::from_secs(180);
+
+/// One thing that happens to a settled cluster.
+#[derive(Clone, Copy, Debug)]
+enum Operation {
+    Join,
+    Leave,
+    Crash,
+    Move,
+    Visit,
+    Require,
+    WaitADay,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Stop,
+    Restart(Change),
+    Split,
+    Reunite,
+    Disconnect,
+    Block,
+    ToggleStoring,
+    AddSecret,
+    CopyFolder,
+    Repair,
+}
+
+/// The difference that a node has after its restart.
+#[derive(Clone, Copy, Debug)]
+enum Change {
+    Folder,
+    Address,
+    Zone,
+    Release,
+    Nothing,
+}
+
+const OPERATIONS: [Operation; 9] = {
+    use Operation::*;
+    [Join, Join, Leave, Crash, Crash, Move, Visit, Require, WaitADay]
+};
+
+const FAULTS: [Fault; 14] = {
+    use Fault::*;
+    [
+        Stop,
+        Restart(Change::Folder),
+        Restart(Change::Address),
+        Restart(Change::Zone),
+        Restart(Change::Release),
+        Restart(Change::Nothing),
+        Split,
+        Reunite,
+        Disconnect,
+        Block,
+        ToggleStoring,
+        AddSecret,
+        CopyFolder,
+        Repair,
+    ]
+};
 
 struct Churn {
     network: Network,
@@ -19,17 +80,15 @@ struct Churn {
     number: u64,
     /// The names that the cluster had a reason to take off its list.
     removable: BTreeSet<String>,
-    /// The events so far, for the message of a failure.
-    story: Vec<String>,
 }
 
 impl Churn {
     fn below(&mut self, end: usize) -> usize {
-        self.network.random.below(end as u32) as usize
+        self.network.random.index(end)
     }
 
     fn any(&mut self, hosts: &[usize]) -> usize {
-        hosts[self.below(hosts.len())]
+        self.network.random.pick(hosts)
     }
 
     /// The settings of the host with this index, with a new number and a new address.
@@ -123,11 +182,11 @@ impl Churn {
         let at = self.any(&group);
         let others = Vec::from_iter(group.iter().copied().filter(|&other| other != at));
         let (other, name) = (self.any(&others), self.network.hosts[at].me.name.clone());
-        let kind = self.below(9);
-        self.story.push(format!("operation {kind} at n{at} with n{other}"));
-        match kind {
-            0 | 1 => self.join(at),
-            2 => {
+        let operation = self.network.random.pick(&OPERATIONS);
+        println!("{operation:?} at n{at} with n{other}");
+        match operation {
+            Operation::Join => self.join(at),
+            Operation::Leave => {
                 self.removable.insert(name.clone());
                 self.network.call(at, Links::leave);
                 self.network.run(SECOND / 10);
@@ -135,8 +194,8 @@ impl Churn {
                 self.network.run(SOON);
                 assert_eq!(self.views(&others, &name), [None].into(), "it has left");
             }
-            3 | 4 => self.crash(at, &others),
-            5 => {
+            Operation::Crash => self.crash(at, &others),
+            Operation::Move => {
                 let addresses = self.settings(at).addresses;
                 self.network.hosts[at].me.addresses.clone_from(&addresses);
                 self.network.call(at, |it, now| it.set_addresses(addresses.clone(), now));
@@ -146,7 +205,7 @@ impl Churn {
                     assert_eq!(record.map(|it| &it.addresses), Some(&addresses), "at n{other}");
                 }
             }
-            6 => {
+            Operation::Visit => {
                 let number = self.network.hosts[other].me.number;
                 self.network.call(at, |it, now| it.visit(number, now));
                 for time in [2 * SECOND, 20 * SECOND] {
@@ -154,8 +213,8 @@ impl Churn {
                     assert!(self.network.hosts[at].wire_to(other).is_some(), "it visits");
                 }
             }
-            7 => self.require(&group),
-            _ => self.wait_a_day(),
+            Operation::Require => self.require(&group),
+            Operation::WaitADay => self.wait_a_day(),
         }
     }
 
@@ -232,59 +291,68 @@ impl Churn {
     /// Causes or ends a fault, whether or not the cluster has settled.
     fn disturb(&mut self) {
         let count = self.network.hosts.len();
-        let (at, other, kind) = (self.below(count), self.below(count), self.below(14));
-        self.story.push(format!("fault {kind} at n{at} with n{other}"));
+        let (at, other) = (self.below(count), self.below(count));
+        let fault = match self.network.random.pick(&FAULTS) {
+            Fault::ToggleStoring | Fault::AddSecret | Fault::CopyFolder
+                if self.network.hosts[at].links.is_none() =>
+            {
+                Fault::Repair
+            }
+            fault => fault,
+        };
+        println!("{fault:?} at n{at} with n{other}");
         let noticed_after = IDLE_TIMEOUT * self.below(2) as u32;
-        let is_running = self.network.hosts[at].links.is_some();
-        match kind {
-            0 => self.network.stop(at, noticed_after),
-            1..=5 => {
+        match fault {
+            Fault::Stop => self.network.stop(at, noticed_after),
+            Fault::Restart(change) => {
                 self.network.stop(at, noticed_after);
-                self.reconfigure(at, kind);
+                self.reconfigure(at, change);
                 self.network.start(at);
             }
-            6 => {
+            Fault::Split => {
                 let one_in = [2, count][self.below(2)];
                 for host in 0..count {
                     self.network.hosts[host].side = (host == at || self.below(one_in) == 0).into();
                 }
                 self.network.cut(IDLE_TIMEOUT, |it, from, to| !it.reaches(from, to));
             }
-            7 => self.network.hosts.iter_mut().for_each(|host| host.side = 0),
-            8 => self.network.cut(noticed_after, |_, from, to| from == at || to == at),
-            9 => {
+            Fault::Reunite => self.network.hosts.iter_mut().for_each(|host| host.side = 0),
+            Fault::Disconnect => {
+                self.network.cut(noticed_after, |_, from, to| from == at || to == at)
+            }
+            Fault::Block => {
                 let peer = self.network.hosts[at].wires.values().next().map(|it| it.peer);
                 self.network.blocked = Some([at, peer.unwrap_or(other)]);
                 self.network.cut(IDLE_TIMEOUT, |it, from, to| !it.reaches(from, to));
                 self.network.run(4 * SOON);
             }
-            10 if is_running => {
+            Fault::ToggleStoring => {
                 self.network.call(at, |it, now| it.set_storing(!it.is_storing(), now));
             }
-            11 if is_running => {
+            Fault::AddSecret => {
                 let secrets = vec![SECRET, Fingerprint(other as u64)];
                 self.network.call(at, |it, now| it.set_secrets(secrets, now));
                 self.network.call(at, Links::settle);
             }
-            12 if is_running => self.copy(at),
-            _ => self.repair(),
+            Fault::CopyFolder => self.copy(at),
+            Fault::Repair => self.repair(),
         }
     }
 
     /// Changes one thing about a stopped node, or nothing.
-    fn reconfigure(&mut self, at: usize, kind: usize) {
+    fn reconfigure(&mut self, at: usize, change: Change) {
         let (new, seed) = (self.settings(at), self.below(self.network.hosts.len()));
         let format = self.oldest_format + self.below(8) as u64;
         let host = &mut self.network.hosts[at];
-        match kind {
-            1 => {
+        match change {
+            Change::Folder => {
                 (host.me.number, host.folder) = (new.number, Folder::default());
                 host.seed = host.seed.or((seed != at).then_some(seed));
             }
-            2 => host.me.addresses = new.addresses,
-            3 => host.me.placement = new.placement,
-            4 => host.format = format.min(FORMAT),
-            _ => {}
+            Change::Address => host.me.addresses = new.addresses,
+            Change::Zone => host.me.placement = new.placement,
+            Change::Release => host.format = format.min(FORMAT),
+            Change::Nothing => {}
         }
     }
 
@@ -328,7 +396,7 @@ impl Churn {
             self.network.blocked = None;
             self.settle();
         }
-        self.story.push("all faults end".into());
+        println!("all faults end");
         self.repair();
         self.settle();
     }
@@ -336,21 +404,17 @@ impl Churn {
 
 /// Plays some rounds for each seed, with the cluster that `begin` starts.
 fn churn(seeds: Range<u64>, rounds: usize, begin: impl Fn(&mut Churn)) {
-    for seed in seeds {
+    for_seeds(seeds, |seed| {
         let mut churn = Churn {
             network: Network::new(seed),
             has_zones: seed % 3 > 0,
             oldest_format: 0,
             number: 0,
             removable: BTreeSet::new(),
-            story: Vec::new(),
         };
-        let outcome = panic::catch_unwind(AssertUnwindSafe(|| {
-            begin(&mut churn);
-            churn.play(rounds);
-        }));
-        assert!(outcome.is_ok(), "seed {seed} fails after {:?}", churn.story);
-    }
+        begin(&mut churn);
+        churn.play(rounds);
+    });
 }
 
 #[test]

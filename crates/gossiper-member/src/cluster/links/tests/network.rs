@@ -188,7 +188,7 @@ impl Network {
         self.call(at, |_, _| ());
     }
 
-    /// Stops a node. Its peers notice that after this time.
+    /// Stops a node, and checks that it does nothing more. Its peers notice the stop after this time.
     pub(super) fn stop(&mut self, at: usize, noticed_after: Duration) {
         self.cut(noticed_after, |_, from, to| from == at || to == at);
         let host = &mut self.hosts[at];
@@ -197,7 +197,7 @@ impl Network {
         host.folder.is_sparse = links.shape() != Shape::Mesh;
         links.close();
         links.wake_up(self.now + SOON);
-        assert_eq!(links.outputs(), [], "a closed node goes on");
+        assert_eq!(links.outputs(), [], "a closed node still dials or sends");
         assert!(host.wires.values().all(|it| !links.is_connected(it.greeting.member.key)));
         let late = Greeting { member: member("late", 1 << 60), ..links.greeting(self.now) };
         assert!(links.connected(usize::MAX, late, false, self.now).is_err());

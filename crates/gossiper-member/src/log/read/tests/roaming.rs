@@ -11,12 +11,11 @@
 //!
 //! A node that tells a peer the topics of lost messages never omits a message's own topic.
 //!
-//! A run that fails prints its seed and its steps.
+//! Two rules have limits, which `docs/internals/exceptions.md` lists. A subscriber that has changed nodes, or has a restored publisher,
+//! can get a false notice. After more than [`NOTICES_MAX`] gaps, a notice can come after the publisher's next message.
 
 use std::collections::BTreeMap;
 use std::iter;
-use std::ops::Range;
-use std::panic::{self, AssertUnwindSafe};
 use std::time::Duration;
 
 use self::nodes::{Blame, Fate, Node};
@@ -24,6 +23,7 @@ use self::publishers::Publishers;
 use self::subscribers::{Place, Subscriber};
 use super::*;
 use crate::format::attribution::Attribution;
+use crate::log::index::losses::{NOTICES_MAX, TOPICS_MAX};
 use crate::log::write::commit::Task;
 use crate::log::write::missed::Missed;
 use crate::log::write::reorder::PATIENCE;
@@ -31,6 +31,7 @@ use crate::model::guard::finish;
 use crate::model::numbers::Position;
 use crate::model::random::{Random, hash};
 use crate::model::ranges::{digests_of, stream_of};
+use crate::model::seeds::for_seeds;
 use crate::model::time::Now;
 
 mod nodes;
@@ -40,8 +41,6 @@ mod subscribers;
 const NODES: u32 = 3;
 const SUBSCRIBERS: u32 = 4;
 const STEPS: u32 = 250;
-/// A log keeps only so many notices in their places. A later one stands for the others.
-const MISSES_MAX: usize = 16;
 
 /// The features of one run.
 #[derive(Debug)]
@@ -54,7 +53,7 @@ struct Mix {
     has_removals: bool,
     has_gaps: bool,
     gives_up: bool,
-    /// The nodes miss more than [`MISSES_MAX`] times, so notices come late, and the subscribers stay at their nodes.
+    /// The nodes miss more than [`NOTICES_MAX`] times, so notices come late, and the subscribers stay at their nodes.
     is_stormy: bool,
 }
 
@@ -65,7 +64,6 @@ struct Run {
     publishers: Publishers,
     nodes: Vec<Node>,
     subscribers: Vec<Subscriber>,
-    story: Vec<String>,
 }
 
 impl Run {
@@ -73,7 +71,7 @@ impl Run {
         let mut random = Random(hash(seed, 0));
         let (publishers, topics) =
             (random.pick(&[1, 2, 3, 5, 12, 40]), random.pick(&[1, 3, 6, 19, 120]));
-        // A log forgets the losses of a topic's earliest publishers, and those of the topics that are empty for longest.
+        // A topic remembers the losses of 16 publishers, and a log those of only some empty topics. Larger runs lose no messages.
         let (may_discard, may_empty) = (publishers <= 16, publishers <= 16 && topics <= 20);
         let is_stormy = random.chance(8);
         let mix = Mix {
@@ -87,7 +85,7 @@ impl Run {
             gives_up: random.chance(2) || is_stormy,
             is_stormy,
         };
-        let mut story = vec![format!("{mix:?}")];
+        println!("{mix:?}");
         let nodes = Vec::from_iter((0..NODES).map(|_| {
             let mut retention = || {
                 let count = random.pick(&[1, 5, 40, usize::MAX, usize::MAX]);
@@ -100,15 +98,11 @@ impl Run {
             };
             let (default, topics) = (retention(), [("a.0".into(), retention())].into());
             let retentions = Retentions { default, topics, ..Retentions::default() };
-            story.push(format!("{retentions:?}"));
+            println!("{retentions:?}");
             Node::new(retentions, &mut random, now())
         }));
         let publishers = Publishers::new(topics);
-        Self { random, mix, now: now(), publishers, nodes, subscribers: Vec::new(), story }
-    }
-
-    fn say(&mut self, line: String) {
-        self.story.push(line);
+        Self { random, mix, now: now(), publishers, nodes, subscribers: Vec::new() }
     }
 
     fn play(&mut self) {
@@ -130,7 +124,7 @@ impl Run {
         let node = self.random.below(NODES) as usize;
         let number = self.random.below(SUBSCRIBERS) as usize;
         let max = self.random.pick(&[0, 1, 2, 5, 20, usize::MAX]);
-        let may_miss = self.mix.is_stormy || self.nodes[node].misses < MISSES_MAX;
+        let may_miss = self.mix.is_stormy || self.nodes[node].misses < NOTICES_MAX;
         match self.random.below(if self.mix.is_stormy { 130 } else { 100 }) {
             0..14 => self.publish(),
             14..38 => {
@@ -146,7 +140,7 @@ impl Run {
             51..54 | 110.. if self.mix.gives_up && may_miss => self.miss(node, true),
             54..57 => self.restart(node),
             57..59 => {
-                self.say(format!("node {node} compacts"));
+                println!("node {node} compacts");
                 finish(|| self.nodes[node].writer.compact().unwrap());
                 self.nodes[node].settle(&mut self.publishers);
             }
@@ -190,7 +184,7 @@ impl Run {
     }
 
     fn deliver(&mut self, node: usize, messages: Vec<usize>) {
-        self.say(format!("node {node} gets {messages:?}"));
+        println!("node {node} gets {messages:?}");
         for at in messages {
             self.nodes[node].receive(at, &self.publishers, self.now);
         }
@@ -198,7 +192,7 @@ impl Run {
     }
 
     fn tick(&mut self, number: usize, is_impatient: bool) {
-        self.say(format!("node {number} ticks, and stops waiting: {is_impatient}"));
+        println!("node {number} ticks, and stops waiting: {is_impatient}");
         let time = if is_impatient { PATIENCE } else { Duration::from_secs(10) };
         self.now = Now { at: self.now.at + time, time: self.now.time + time };
         let node = &mut self.nodes[number];
@@ -226,12 +220,16 @@ impl Run {
             (peer.log().attribute(rumors.iter()), Some(Blame::AnyTopic))
         } else if self.random.chance(2) {
             // Too many topics with notices share them.
-            let blame = if self.mix.topics > 64 { Blame::AnyTopic } else { Blame::OwnTopic };
+            let blame = if self.mix.topics as usize > TOPICS_MAX {
+                Blame::AnyTopic
+            } else {
+                Blame::OwnTopic
+            };
             (self.attribute(&messages), Some(blame))
         } else {
             (Attribution::default(), is_final.then_some(Blame::AnyTopic))
         };
-        self.say(format!("node {number} misses {messages:?}, for good: {is_final}, {blame:?}"));
+        println!("node {number} misses {messages:?}, for good: {is_final}, {blame:?}");
         let node = &mut self.nodes[number];
         for at in messages {
             node.introduce(self.publishers.all[at].id, &self.publishers, self.now);
@@ -264,7 +262,7 @@ impl Run {
 
     fn restart(&mut self, node: usize) {
         let is_crash = self.random.chance(2);
-        self.say(format!("node {node} restarts, after a crash: {is_crash}"));
+        println!("node {node} restarts, after a crash: {is_crash}");
         let here = Vec::from_iter(
             (0..self.subscribers.len()).filter(|&it| self.subscribers[it].node == node),
         );
@@ -283,10 +281,7 @@ impl Run {
         let Self { mix, publishers, nodes, random, .. } = self;
         let place = Place { mix, publishers, node: &nodes[number], number };
         let new = Subscriber::new(place, is_from_start, random);
-        self.say(format!(
-            "{} begins at node {number}, from the start: {is_from_start}",
-            new.patterns
-        ));
+        println!("{} begins at node {number}, from the start: {is_from_start}", new.patterns);
         self.subscribers.push(new);
     }
 
@@ -298,7 +293,7 @@ impl Run {
     }
 
     fn resume_at(&mut self, bookmark: Bookmark, subscriber: usize, number: usize) {
-        self.say(format!("subscriber {subscriber} resumes at node {number} with {bookmark:?}"));
+        println!("subscriber {subscriber} resumes at node {number} with {bookmark:?}");
         let Self { mix, publishers, nodes, random, subscribers, .. } = self;
         let place = Place { mix, publishers, node: &nodes[number], number };
         subscribers[subscriber].resume(bookmark, place, random);
@@ -306,7 +301,7 @@ impl Run {
 
     fn read(&mut self, subscriber: usize, max: usize, has_resumed: bool) {
         let Subscriber { node: number, patterns, .. } = self.subscribers[subscriber];
-        self.say(format!("subscriber {subscriber} reads {max} of {patterns} at node {number}"));
+        println!("subscriber {subscriber} reads {max} of {patterns} at node {number}");
         let Self { mix, publishers, nodes, random, subscribers, .. } = self;
         let place = Place { mix, publishers, node: &nodes[number], number };
         subscribers[subscriber].read(max, has_resumed, place);
@@ -317,7 +312,7 @@ impl Run {
 
     /// New subscribers read the whole log. A topic has the same messages from its end as from its start.
     fn check_history(&mut self, number: usize) {
-        self.say(format!("new subscribers read node {number}"));
+        println!("new subscribers read node {number}");
         let Self { mix, publishers, nodes, random, .. } = self;
         let place = Place { mix, publishers, node: &nodes[number], number };
         for _ in 0..2 {
@@ -343,24 +338,19 @@ impl Run {
     }
 }
 
-fn play(seeds: Range<u64>) {
-    for seed in seeds {
-        let mut run = Run::new(seed);
-        if panic::catch_unwind(AssertUnwindSafe(|| run.play())).is_err() {
-            panic!("seed {seed} fails after these steps:\n{}", run.story.join("\n"));
-        }
-    }
+fn play(seed: u64) {
+    Run::new(seed).play();
 }
 
 #[test]
 fn subscribers_get_each_message_or_a_notice_wherever_they_resume() {
-    play(0..4);
+    for_seeds(0..4, play);
 }
 
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_subscribers_get_each_message_or_a_notice_wherever_they_resume() {
-    play(4..50);
+    for_seeds(4..50, play);
 }
 
 /// The notes have room for the last discarded ids of only so many topics.
@@ -383,13 +373,14 @@ fn slow_a_restarted_node_attributes_the_messages_of_more_topics_than_its_notes_n
         finish(|| node.writer.compact().unwrap());
         node.restart(random.chance(2), &mut random, now);
         node.settle(&mut publishers);
-        (0..10).for_each(|_| node.check_attributions(&publishers, &mut random));
+        let explained = (0..10).map(|_| node.check_attributions(&publishers, &mut random));
+        assert!(explained.sum::<usize>() > 0, "the node has forgotten all topics");
     }
 }
 
 /// The sums of a bookmark stand for the publishers that it can't name, even if some of their messages have expired.
 #[test]
-fn a_subscriber_that_has_read_everything_gets_nothing_at_another_node() {
+fn a_subscriber_that_has_read_everything_gets_no_message_again_at_another_node() {
     for seed in 0..8 {
         let mut random = Random(hash(seed, 0));
         let (publishers, topics) = (30 + random.below(60), random.pick(&[1, 3, 100]));

@@ -112,6 +112,10 @@ fn check_holdings(world: &World) {
         expected.extend((!is_pinned).then(|| (topic.into(), id)));
     }
     assert_eq!(removable(&Vec::from_iter(held.iter().map(|it| it.0))), expected);
+    for &id in world.published.keys() {
+        let has_arrived = !world.under_way.contains(&id) && !world.writer.is_hidden(id);
+        assert!(!has_arrived || log.covers(&digests_of([id])), "the keys don't reflect {id:?}");
+    }
     for &id in &world.under_way {
         assert!(!log.has_shown_in_stream(world.published[&id].topic(), id), "{id:?} is under way");
     }
@@ -140,7 +144,7 @@ fn answers(world: &World) -> BTreeMap<String, String> {
     for (topic, before) in TOPICS.into_iter().zip(iter::once(None).chain(TOPICS.map(Some))) {
         ask(format!("summary {topic}"), &log.next_topic(before, now.at));
         ask(format!("size {topic}"), &log.size(topic));
-        // The ages differ, because a start dates messages without those that are gone.
+        // Only the bytes must stay the same, because a start recomputes the ages from the remaining messages.
         ask(format!("headroom {topic}"), &log.headroom(topic).bytes);
         ask(format!("limit {topic}"), &(log.is_at_limit(topic), log.is_close_to_limit(topic)));
         ask(format!("clearing {topic}"), &log.clearing(topic, now.wall()));

@@ -4,9 +4,9 @@
 //! late, and fetches previews from the peer. A run lasts less than an hour, so no tombstone is forgotten.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::ops::Range;
 use std::time::Duration;
-use std::{mem, panic};
 
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 
@@ -24,6 +24,7 @@ use crate::model::numbers::Version;
 use crate::model::random::{Random, hash};
 use crate::model::ranges::stream_of;
 use crate::model::retention::{Retention, Retentions};
+use crate::model::seeds::for_seeds;
 use crate::model::time::Now;
 use crate::store::faulty::Faulty;
 
@@ -56,11 +57,8 @@ pub(crate) struct World {
     spread: (usize, usize),
 }
 
-/// Plays a world for each seed, and names the seeds that fail.
-pub(crate) fn for_each_world(seeds: Range<u64>, play: fn(World)) {
-    let fails = |&seed: &u64| panic::catch_unwind(|| play(World::new(seed))).is_err();
-    let failed = Vec::from_iter(seeds.filter(fails).take(10));
-    assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
+pub(crate) fn for_each_world(seeds: Range<u64>, mut play: impl FnMut(World)) {
+    for_seeds(seeds, |seed| play(World::new(seed)));
 }
 
 /// The keys that a log lists. That includes a value whose TTL has ended since the last tick.

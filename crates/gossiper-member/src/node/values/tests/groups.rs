@@ -7,7 +7,7 @@ use gossiper_core::Shape;
 
 use super::*;
 use crate::node::Input;
-use crate::node::tests::cluster::for_seeds;
+use crate::node::tests::cluster::for_cases;
 
 /// Gives a node the member list of a large cluster, in which these members are down.
 fn list_members(cluster: &mut Cluster, at: usize, down: &[usize]) {
@@ -82,5 +82,5 @@ fn play(random: &mut Random) {
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_a_group_founds_a_cluster_when_all_seeds_answer_and_counts_its_members() {
-    for_seeds(20, play);
+    for_cases(20, play);
 }

@@ -30,6 +30,10 @@ struct Watcher {
     unmentioned: Values,
     /// The highest rank that each key has had in this subscription.
     ranks: BTreeMap<(String, String), (Version, RumorId)>,
+    /// The earliest of the node's states that it can have now, as an index.
+    state: usize,
+    /// How often it has kept values across a resumption.
+    resumptions: usize,
 }
 
 impl Watcher {
@@ -45,8 +49,19 @@ impl Watcher {
         };
         let cursor =
             Cursor::new(world.log().clone(), selection.clone(), Begin::Watch(watch.clone()));
-        let (values, unmentioned, ranks) = Default::default();
-        Self { selection, watch, cursor, wait: None, is_live: false, values, unmentioned, ranks }
+        let (values, unmentioned, ranks, state, resumptions) = Default::default();
+        Self {
+            selection,
+            watch,
+            cursor,
+            wait: None,
+            is_live: false,
+            values,
+            unmentioned,
+            ranks,
+            state,
+            resumptions,
+        }
     }
 
     fn subscribe(&mut self, world: &mut World, known: Known) {
@@ -125,6 +140,7 @@ impl Watcher {
                 kept.retain(|_, id| !self.watch.skips_renewals || world.change(*id).1.is_none());
                 let parts = kept.values().map(|&id| digest_of(id, world.change(id).0));
                 if parts.fold(0, u64::wrapping_add) == digest {
+                    self.resumptions += usize::from(!kept.is_empty());
                     self.values.append(&mut kept);
                 } else {
                     self.values.clear();
@@ -148,8 +164,8 @@ impl Watcher {
                 Vec::from_iter(selected.filter(|&id| world.change(id).1.is_none()))
             };
             let own = lasting(&self.values);
-            let is_known = world.states.iter().rev().any(|state| lasting(state) == own);
-            assert!(is_known, "the node has never had these values together: {own:?}");
+            let later = world.states[self.state..].iter().position(|state| lasting(state) == own);
+            self.state += later.unwrap_or_else(|| panic!("no later state has the values {own:?}"));
         }
     }
 
@@ -171,7 +187,8 @@ impl Watcher {
     }
 }
 
-fn play(mut world: World) {
+/// Returns how often the watchers have kept values across a resumption.
+fn play(mut world: World) -> usize {
     let world = &mut world;
     // Each watcher has its own pace.
     let mut watchers = [1, 2, 5, 20].map(|pause| (Watcher::new(world), pause));
@@ -196,15 +213,19 @@ fn play(mut world: World) {
     }
     world.tick();
     watchers.iter_mut().for_each(|(watcher, _)| watcher.catch_up(world));
+    watchers.iter().map(|(watcher, _)| watcher.resumptions).sum()
 }
 
 #[test]
 fn a_watcher_sees_only_states_of_its_node_and_ends_with_the_last_one() {
-    for_each_world(0..5, play);
+    for_each_world(0..5, |world| _ = play(world));
 }
 
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_a_watcher_sees_only_states_of_its_node_and_ends_with_the_last_one() {
-    for_each_world(5..150, play);
+    let mut resumptions = Vec::new();
+    for_each_world(5..150, |world| resumptions.push(play(world)));
+    let resumed = resumptions.iter().filter(|&&count| count > 0).count();
+    assert!(resumed >= resumptions.len() / 4, "a digest matches in only {resumed} runs");
 }

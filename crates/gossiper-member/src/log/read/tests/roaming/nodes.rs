@@ -106,8 +106,9 @@ impl Node {
         self.writer = open(&self.disk, &self.retentions, random, now);
     }
 
-    /// Asks the node for the topics of a few messages that it no longer has.
-    pub(super) fn check_attributions(&self, publishers: &Publishers, random: &mut Random) {
+    /// Asks the node for the topics of a few messages that it no longer has. Returns how many it has explained.
+    pub(super) fn check_attributions(&self, publishers: &Publishers, random: &mut Random) -> usize {
+        let mut count = 0;
         for _ in 0..self.fates.len().min(8) {
             let at = random.index(self.fates.len());
             let message = &publishers.all[at];
@@ -117,9 +118,13 @@ impl Node {
             let (rumors, topic) = (digests_of([message.id]), message.record.topic());
             let attribution = self.log().attribute(rumors.iter());
             let TopicLosses { named, crowd } = attribution.topics_of(&rumors);
-            let is_named = named.contains_key(topic) || crowd.topics.may_have(topic);
-            assert!(is_named || !attribution.explains(&rumors[0]), "message {at} is in {topic}");
+            if attribution.explains(&rumors[0]) {
+                let is_named = named.contains_key(topic) || crowd.topics.may_have(topic);
+                assert!(is_named, "message {at} was in {topic}");
+                count += 1;
+            }
         }
+        count
     }
 
     /// Finishes the node's work, and brings the fates up to date. Other tests check which messages a node keeps.
@@ -127,6 +132,7 @@ impl Node {
         self.writer.store_hidden();
         self.writer.commit().unwrap();
         finish(|| self.writer.collect_garbage().is_some());
+        // This wakes the subscribers that wait for the predecessor of a stream.
         self.log().sought_streams();
         for (fate, message) in self.fates.iter_mut().zip(&publishers.all) {
             if matches!(fate, Fate::Kept(_))
