@@ -368,7 +368,7 @@ impl Cursor {
         if let Yield::Message(_, Stored { id, record }) = &next {
             if record.lifetime().is_some() {
                 self.short_lived.advance(*id);
-            } else if self.feed.is_none() {
+            } else if self.feed.is_none() && !self.forewarning.is_off {
                 self.passed.advance(*id);
             }
         }

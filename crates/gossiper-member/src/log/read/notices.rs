@@ -6,8 +6,8 @@
 //! | --- | --- | --- |
 //! | a topic has removed messages | that of a removed message | the subscriber has read them elsewhere |
 //! | a topic may have [missed](crate::log::index::losses) messages | its own | the same |
-//! | messages of an unknown topic were missed | its own | the same, or they have arrived |
-//! | damage has taken messages with unknown ids | its own | the selected topics have removed all before it |
+//! | messages of an unknown topic are awaited | its own | the same, or they have arrived |
+//! | such messages are given up, or damaged | its own | they were read elsewhere, or the selected topics have removed all before it |
 //!
 //! A topic keeps only the last positions that it has removed. Its values, and messages of other topics, can lie before
 //! those positions. A bookmark that covers such a message also covers the removed messages in front of it. So a subscriber
@@ -53,12 +53,13 @@ pub(super) fn notices(
         for notice in index.losses.broad.all().iter().filter(|it| it.position > after) {
             let is_selected =
                 notice.scope != Scope::Crowd || index.losses.crowd().topics.may_have_any(selection);
-            // A later notice can't stand for this one, because the subscriber may have read the later messages elsewhere.
-            let is_settled = match &notice.lost {
-                Some(lost) => elsewhere.covers_loss(lost),
-                None => notice.position <= retired,
-            };
-            if is_selected && !is_settled {
+            // A bookmark names only its topics' publishers, so it may never cover the loss. Without an end, a permanent notice
+            // would come at each change of nodes. An awaited one ends by itself.
+            let is_retired = notice.scope != Scope::Awaited && notice.position <= retired;
+            if is_selected
+                && !is_retired
+                && !notice.lost.as_ref().is_some_and(|lost| elsewhere.covers_loss(lost))
+            {
                 missed.push(notice.position);
             }
         }

@@ -65,7 +65,7 @@ impl Topic {
     }
 
     /// A notice that comes after all earlier messages, and that the topic won't [forget](super::short_lived). It ends
-    /// the earlier notices of damage.
+    /// the earlier notices that name no topic.
     pub(crate) fn lasting_notice(&self) -> Position {
         if self.loss_ends().is_some() { Position::START } else { self.removed.all }
     }

@@ -11,8 +11,9 @@
 //!
 //! A node that tells a peer the topics of lost messages never omits a message's own topic.
 //!
-//! Two rules have limits, which `docs/internals/exceptions.md` lists. A subscriber that has changed nodes, or has a restored publisher,
-//! can get a false notice. After more than [`NOTICES_MAX`] gaps, a notice can come after the publisher's next message.
+//! The rules have limits, which `docs/internals/exceptions.md` lists. A subscriber that has changed nodes, or has a restored publisher,
+//! can get a false notice, or miss one that names no topic and that retention has ended.
+//! After more than [`NOTICES_MAX`] gaps, a notice can come after the publisher's next message.
 
 use std::collections::BTreeMap;
 use std::iter;

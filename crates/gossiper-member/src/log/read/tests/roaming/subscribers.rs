@@ -9,8 +9,9 @@ use tokio::sync::futures::OwnedNotified;
 use super::super::take;
 use super::Mix;
 use super::nodes::{Blame, Fate, Node};
-use super::publishers::Publishers;
+use super::publishers::{Message, Publishers};
 use crate::format::bookmark::{Bookmark, NAMED_MAX};
+use crate::log::index::losses::TOPICS_MAX;
 use crate::log::{Begin, Cursor, Step, Yield};
 use crate::model::guard::Guard;
 use crate::model::numbers::Position;
@@ -144,6 +145,7 @@ impl Subscriber {
 
     /// Reads up to `max` items. `has_resumed` says that the log is as it was when the cursor began.
     pub(super) fn read(&mut self, max: usize, has_resumed: bool, place: Place<'_>) {
+        self.excuse_retired(place);
         let mut context = Context::from_waker(Waker::noop());
         let is_asleep =
             self.waiting.take().is_some_and(|mut it| it.as_mut().poll(&mut context).is_pending());
@@ -217,6 +219,25 @@ impl Subscriber {
         for (at, fate) in place.node.fates.iter().enumerate() {
             if is_gone(*fate) || place.publishers.all[at].is_forgotten {
                 self.forgiven.insert(at);
+            }
+        }
+    }
+
+    /// A permanent notice that names no topic ends with the retention of the selected topics. The subscriber may have read the
+    /// discarded messages at another node, and then gets no notice at all.
+    fn excuse_retired(&mut self, place: Place<'_>) {
+        let Place { publishers, node, mix, .. } = place;
+        let retires = |(fate, message): (&Fate, &Message)| {
+            self.topics[message.topic] && (*fate == Fate::Discarded || message.is_removal)
+        };
+        if self.has_moved && node.fates.iter().zip(&publishers.all).any(retires) {
+            let is_crowded = mix.topics as usize > TOPICS_MAX;
+            for (&at, _) in node.blames.iter().filter(|it| *it.1 == Blame::AnyTopic || is_crowded) {
+                if is_gone(node.fates[at]) {
+                    self.forgiven.insert(at)
+                } else {
+                    self.delayed.insert(at)
+                };
             }
         }
     }
