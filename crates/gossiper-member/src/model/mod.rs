@@ -14,3 +14,5 @@ pub mod retention;
 pub(crate) mod seeds;
 pub mod selection;
 pub mod time;
+#[cfg(test)]
+mod watchdog;
