@@ -30,7 +30,10 @@ fn watch(max: Duration) {
     while let Some(longest) = longest_cpu_time() {
         if longest > max {
             // The test harness would hold back the output of `eprintln!`.
-            _ = writeln!(io::stderr(), "a test that is still running has computed for {max:?}: look for an endless loop");
+            _ = writeln!(
+                io::stderr(),
+                "a test that is still running has computed for {max:?}: look for an endless loop"
+            );
             process::exit(101);
         }
         thread::sleep(Duration::from_secs(1));

@@ -253,6 +253,21 @@ mod tests {
     use crate::model::numbers::Version;
 
     #[test]
+    fn a_batch_has_the_same_messages_as_single_calls_make() {
+        let lifetime = Lifetime::new(Duration::from_secs(60));
+        let (mut batch, mut single) = (ShortLivedBatch::default(), Vec::new());
+        for (count, len) in (1..).zip([3, 0, 20_000, 1]) {
+            let (payload, channel) = (vec![7; len], Some(&b"room"[..]).filter(|_| len > 1));
+            let fields = || ShortLived { lifetime, channel, is_sharded: false, author: None };
+            batch.push("t", 1, &payload, fields());
+            single.push(Record::short_lived("t", 1, &payload, fields()));
+            let bytes = single.iter().map(|it| it.as_bytes().len()).sum();
+            assert_eq!((batch.count(), batch.bytes()), (count, bytes));
+        }
+        assert_eq!(batch.into_records(), single);
+    }
+
+    #[test]
     fn a_short_lived_message_keeps_its_parts() {
         let (lifetime, long) = (Lifetime::new(Duration::from_secs(60)), vec![0xff; 20_000]);
         for (channel, is_sharded, author) in [

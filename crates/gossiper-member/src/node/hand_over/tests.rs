@@ -86,6 +86,27 @@ fn equal_limits_excuse_only_a_topic_that_has_reached_them() {
     }
 }
 
+#[test]
+fn a_peer_that_falls_silent_at_any_question_gets_no_other_in_that_round() {
+    let default = Retention { count: 2, ..Retention::default() };
+    let mut writer = Writer::in_memory(Retentions { default, ..Retentions::default() }, 1, now());
+    add(&mut writer, (0..4).map(|_| Record::new("t", TIME_MS, b"m")));
+    // Each bit says whether one question gets an answer.
+    for answers in 0..16 {
+        let (mut hand_over, mut silent) = (leaving(&writer), Vec::new());
+        let mut step = hand_over.begin(vec![NodeId(2), NodeId(3)], now().at);
+        for number in 0..8 {
+            let HandOverStep::Ask { peer, ref ids, .. } = step else { break };
+            assert!(!silent.contains(&peer), "{answers:b}");
+            let answer = Some(Audited { lacking: ids.clone(), ..Audited::default() });
+            let answer = answer.filter(|_| answers >> number & 1 == 1);
+            silent.extend(answer.is_none().then_some(peer));
+            step = hand_over.on_answer(answer, now().at);
+        }
+        assert_eq!(step, HandOverStep::Retry(PAUSE), "{answers:b}");
+    }
+}
+
 fn add(writer: &mut Writer, records: impl IntoIterator<Item = Record>) {
     for (sequence, record) in (1..).zip(records) {
         writer.add(id(sequence), record, now().at);

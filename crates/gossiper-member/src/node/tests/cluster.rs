@@ -48,6 +48,8 @@ pub(in crate::node) struct Host {
     pub(in crate::node) disk: Faulty,
     pub(in crate::node) log: Log,
     pub(in crate::node) node: Node,
+    /// Each time that the node has said whether it can store.
+    pub(in crate::node) storing: Vec<bool>,
     worker: Worker<Packet>,
     /// The inputs and packets that the worker has produced.
     reports: mpsc::Receiver<Input>,
@@ -101,7 +103,8 @@ impl Host {
         let source = entropy.clone();
         let random = Box::new(move || source.load(Ordering::Relaxed));
         let node = Node::new(&past, log.clone(), committer, Limits::default(), random, now);
-        Self { disk, log, node, worker, reports, stored, report, lag: Duration::ZERO, entropy }
+        let (storing, lag) = Default::default();
+        Self { disk, log, node, storing, worker, reports, stored, report, lag, entropy }
     }
 }
 
@@ -155,6 +158,7 @@ impl Cluster {
         for output in host.node.outputs() {
             match output {
                 Output::Send { to, packet } => sends.push((to, packet)),
+                Output::Storing(is_storing) => host.storing.push(is_storing),
                 Output::Visit(member) => self.visits.push((at, member)),
                 _ => {}
             }
@@ -173,8 +177,9 @@ impl Cluster {
             if let Some(wire) = self.wires.get_mut(&(at, to)).filter(|_| !(self.loses)(&packet)) {
                 let bytes = payload_bytes(&packet);
                 *self.carried.entry((at, to)).or_default() += bytes;
-                let arrives = self.link.map_or(now.at, |Link { delay, kbit }| {
-                    let begins = wire.back().map_or(now.at, |last| last.0).max(now.at + delay);
+                let arrives = self.link.map_or(self.now.at, |Link { delay, kbit }| {
+                    let begins =
+                        wire.back().map_or(self.now.at, |last| last.0).max(self.now.at + delay);
                     begins + Duration::from_micros(bytes as u64 * 8_000 / kbit)
                 });
                 let packets = sources.into_iter().map(Packet::Source).chain([packet]);

@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::cluster::{Cluster, STEP, for_cases, text};
 use crate::format::meaning::Draft;
+use crate::format::packet::Packet;
 use crate::log::{Begin, Found};
 use crate::model::random::Random;
 use crate::node::Input;
@@ -159,4 +160,20 @@ fn play(random: &mut Random) {
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_subscribers_get_each_message_of_which_any_member_has_an_intact_copy() {
     for_cases(10, play);
+}
+
+/// No connection begins or ends, so only a timer can make the node ask again.
+#[test]
+fn a_node_asks_for_copies_until_they_arrive() {
+    for_cases(3, |random| {
+        let mut cluster = prepare(random);
+        let all = readable(&cluster, 0);
+        cluster.loses = Box::new(|it| matches!(it, Packet::Repeat(_) | Packet::Copies(_)));
+        let damaged = damage(&cluster, 0, random);
+        let intact = all.iter().filter(|it| !damaged.contains_key(*it)).cloned().collect();
+        await_readable(&mut cluster, 0, &intact);
+        cluster.run_for(SECOND * random.below(20));
+        cluster.loses = Box::new(|_| false);
+        await_readable(&mut cluster, 0, &all);
+    });
 }

@@ -4,6 +4,7 @@ mod distance;
 mod founding;
 mod groups;
 mod readers;
+mod replaced;
 mod zones;
 
 use std::ops::Range;
@@ -53,6 +54,7 @@ fn a_new_node_gets_the_values_and_then_the_whole_history() {
     assert!(time <= 20 * STEP, "{time:?}");
     assert_eq!(cluster.status(1).currency, CaughtUp);
     assert_eq!(cluster.get(1, "flags", "kill").unwrap(), "current");
+    assert!(cluster.hosts[1].log.covers(&cluster.hosts[0].log.coverage()));
     assert_eq!(cluster.history(1, "logs"), [""; 0]);
     assert_eq!(cluster.history(1, "flags"), [""; 0], "subscribers of messages keep their order");
 
@@ -359,13 +361,18 @@ fn a_node_that_was_frozen_is_not_current_before_it_has_asked_again() {
 }
 
 #[test]
-fn a_node_that_can_not_store_is_not_current() {
+fn a_node_that_can_not_store_is_not_current_and_soon_down_for_its_peers() {
     let mut cluster = Cluster::new(1);
     cluster.hosts[0].disk.stop();
     cluster.set(0, "kill", "on");
     assert!(cluster.run_until(|it| it.status(0).currency == Isolated) <= SECOND);
+    assert_eq!(cluster.hosts[0].storing, [], "many failures end with the next attempt");
+    cluster.run_for(10 * SECOND);
+    assert_eq!(cluster.hosts[0].storing, [false]);
     cluster.hosts[0].disk.go_on();
     cluster.run_until(|it| it.status(0).currency == CaughtUp);
+    cluster.run_for(2 * SECOND);
+    assert_eq!(cluster.hosts[0].storing, [false, true]);
 }
 
 /// Members that are up dial a node at once, but their connections begin one after another.

@@ -69,6 +69,30 @@ fn short_lived_messages_overtake_the_history_in_their_order() {
 }
 
 #[test]
+fn a_publisher_that_waits_for_its_predecessor_delays_no_other_publisher() {
+    for (waiting, other) in [(0, 1), (1, 0)] {
+        let mut cluster = Cluster::new(3);
+        let tail = cluster.tail(2, LIFETIME);
+        cluster.run_for(SECOND / 10);
+        cluster.say(waiting, "room", "missing");
+        cluster.write(other, "logs", "missing");
+        cluster.loses = Box::new(|packet| match packet {
+            Packet::Frame { records, .. } => {
+                records.iter().flatten().any(|it| it.payload() == "missing")
+            }
+            packet => matches!(packet, Packet::Copies(_)),
+        });
+        (0..2).for_each(|at| cluster.connect(at, 2));
+        cluster.run_for(SECOND / 2);
+        for (at, text) in [(waiting, "waits"), (other, "overtakes")] {
+            cluster.say(at, "room", text);
+            cluster.run_for(SECOND / 2);
+        }
+        assert_eq!(cluster.take(&tail), ["overtakes"]);
+    }
+}
+
+#[test]
 fn a_tail_that_begins_during_the_history_has_no_message_from_before_an_overtaking_one() {
     let mut cluster = behind(0);
     cluster.say(0, "room", "early");
