@@ -4,15 +4,9 @@
 const STEPS_MAX: usize = 100_000;
 
 /// Counts the steps of one loop, so that a mistake fails the same way on every machine, and never hangs.
+#[derive(Default)]
 pub(crate) struct Guard {
     steps: usize,
-}
-
-impl Default for Guard {
-    fn default() -> Self {
-        super::watchdog::start();
-        Self { steps: 0 }
-    }
 }
 
 impl Guard {

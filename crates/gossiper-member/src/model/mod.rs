@@ -15,4 +15,4 @@ pub(crate) mod seeds;
 pub mod selection;
 pub mod time;
 #[cfg(test)]
-mod watchdog;
+pub(crate) mod watchdog;

@@ -7,6 +7,7 @@ use std::{env, thread};
 /// Plays a case for each seed. The first failure ends the test with the command that repeats it.
 #[track_caller]
 pub(crate) fn for_seeds(seeds: Range<u64>, mut play: impl FnMut(u64)) {
+    super::watchdog::start();
     let only = env::var("GOSSIPER_SEED").ok().map(|text| {
         text.parse()
             .unwrap_or_else(|_| panic!("GOSSIPER_SEED must be a whole number, not {text:?}"))

@@ -13,8 +13,8 @@ const SLOW_MAX: Duration = Duration::from_secs(600);
 /// Linux counts CPU time in these units.
 const TICK: Duration = Duration::from_millis(10);
 
-/// Starts the watchdog for all tests of this process, unless it runs already.
-pub(super) fn start() {
+/// Starts the watchdog for all tests of this process, unless it runs already. The helpers that most tests use call this.
+pub(crate) fn start() {
     static STARTED: Once = Once::new();
     STARTED.call_once(|| {
         // Long runs have no limit, and neither has the log's model if the user sets its duration.

@@ -39,6 +39,7 @@ static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// The time at which all tests begin.
 pub(crate) fn now() -> Now {
+    crate::model::watchdog::start();
     Now { at: *START, time: UNIX_EPOCH + Duration::from_millis(TIME_MS) }
 }
 
