@@ -146,7 +146,7 @@ fn play(random: &mut Random) {
     for (at, damaged) in damaged.iter().enumerate() {
         let (damage, open) = (cluster.hosts[at].log.damage(), all.len() - kept.len());
         assert_eq!((damage.open as usize, damage.repaired as usize), (open, damaged.len() - open));
-        assert_eq!(cluster.hosts[at].log.damaged_files().is_empty(), open == 0);
+        assert!(cluster.hosts[at].log.copies().is_empty(), "a copy still waits for the disk");
     }
 
     let at = random.index(NEW);
@@ -162,18 +162,21 @@ fn slow_subscribers_get_each_message_of_which_any_member_has_an_intact_copy() {
     for_cases(10, play);
 }
 
-/// No connection begins or ends, so only a timer can make the node ask again.
+/// The subscribers have stopped waiting, because the requests were lost, or because the node had no peer.
 #[test]
 fn a_node_asks_for_copies_until_they_arrive() {
-    for_cases(3, |random| {
+    for_cases(4, |random| {
         let mut cluster = prepare(random);
         let all = readable(&cluster, 0);
         cluster.loses = Box::new(|it| matches!(it, Packet::Repeat(_) | Packet::Copies(_)));
+        let peers = if random.chance(2) { cluster.neighbors(0) } else { Vec::new() };
+        peers.iter().for_each(|&peer| cluster.disconnect(0, peer));
         let damaged = damage(&cluster, 0, random);
         let intact = all.iter().filter(|it| !damaged.contains_key(*it)).cloned().collect();
         await_readable(&mut cluster, 0, &intact);
         cluster.run_for(SECOND * random.below(20));
         cluster.loses = Box::new(|_| false);
+        peers.iter().for_each(|&peer| cluster.connect(0, peer));
         await_readable(&mut cluster, 0, &all);
     });
 }

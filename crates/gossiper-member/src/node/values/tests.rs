@@ -396,3 +396,16 @@ fn a_node_is_current_only_with_the_values_of_all_members_that_connect_at_about_t
         assert_eq!(cluster.get(0, "flags", "kill").unwrap(), "current", "seed {seed}");
     }
 }
+
+/// Otherwise, a node whose clock was once ahead would win against all other nodes until that time.
+#[test]
+fn the_version_of_a_new_key_follows_a_clock_that_is_set_back() {
+    let mut cluster = Cluster::new(1);
+    for (key, skew_s) in [("early", 3_600), ("late", 0)] {
+        cluster.skews_s[0] = skew_s;
+        cluster.set(0, key, "on");
+        cluster.run_for(3 * SECOND);
+        let (version, _) = cluster.hosts[0].log.newest_change("flags", key).unwrap();
+        assert!(version.0.abs_diff(cluster.now_of(0).wall().0 as u64) < 4_000, "{key}");
+    }
+}

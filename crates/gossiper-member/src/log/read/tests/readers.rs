@@ -33,7 +33,7 @@ impl Host {
             let Meaning::Value { key, version, .. } = &mut meaning else { panic!("{meaning:?}") };
             let now_in_log = self.log().sources().log_time();
             *version = self.log().seen(topic, key, now_in_log).version.next().max(*version);
-            let record = Record::new(topic, TIME_MS, &payload);
+            let record = Record::new(topic, self.time.0, &payload);
             let record = record.with_fields(MEANINGS, &meaning.encode());
             let id = id(self.number, self.published.len() as u64 + 1);
             self.published.push((id, record.clone()));
@@ -156,4 +156,17 @@ fn a_reader_that_an_earlier_release_has_created_again_begins_again() {
     assert_eq!(node.unread().len(), 5);
     node.acknowledge(1);
     assert_eq!(node.unread().len(), 4);
+}
+
+#[test]
+fn a_reader_has_the_time_of_its_last_acknowledgement() {
+    let mut host = Host::new(8, [id(1, 1), id(1, 2)]);
+    for later_ms in [1_000, 5_000] {
+        let reader = host.reader();
+        let mut cursor = reader.cursor();
+        take(host.log(), &mut cursor, 1);
+        host.time = Version(TIME_MS + later_ms);
+        host.publish(reader.acknowledge(&cursor.bookmark(), NodeId(8), |_| true).unwrap());
+        assert_eq!(host.reader().moved().0 as u64, host.time.0);
+    }
 }

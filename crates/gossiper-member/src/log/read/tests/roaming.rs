@@ -360,9 +360,9 @@ fn slow_subscribers_get_each_message_or_a_notice_wherever_they_resume() {
 fn slow_a_restarted_node_attributes_the_messages_of_more_topics_than_its_notes_name() {
     let Run { mut random, mix, now, .. } = Run::new(0);
     let mix =
-        Mix { topics: 3_000, restarts_one_in: 0, has_values: false, has_removals: false, ..mix };
+        Mix { topics: 1_500, restarts_one_in: 0, has_values: false, has_removals: false, ..mix };
     let mut publishers = Publishers::new(mix.topics);
-    let mut node = Node::new(keeping(0), &mut random, now);
+    let mut node = Node::new(keeping(1), &mut random, now);
     for _ in 0..3 {
         for _ in 0..4_000 {
             publishers.publish(NodeId(1 + u64::from(random.below(8))), &mix, &mut random, now);

@@ -118,13 +118,15 @@ fn a_tail_learns_of_messages_that_have_expired_in_a_partition_and_of_nothing_els
         cluster.disconnect(0, 1);
         (0..said).for_each(|_| cluster.say(0, "room", "gone"));
         cluster.run_for(GONE_AFTER);
-        let tail = Some(older).filter(|_| is_tail_older);
-        let tail = tail.unwrap_or_else(|| cluster.tail(1, LIFETIME));
-        assert_eq!(cluster.take(&tail), NOTHING, "an absent member is no loss");
+        let newer = cluster.tail(1, LIFETIME);
+        // The older tail is either the one to check, or closed.
+        let older = is_tail_older.then_some(older);
+        let tail = older.as_ref().unwrap_or(&newer);
+        assert_eq!(cluster.take(tail), NOTHING, "an absent member is no loss");
         cluster.connect(0, 1);
         cluster.run_for(3 * SECOND);
         let is_lost = said > 0 && is_tail_older;
-        assert_eq!(cluster.take(&tail), ["lost *"][..is_lost.into()]);
+        assert_eq!(cluster.take(tail), ["lost *"][..is_lost.into()]);
         assert_eq!(cluster.hosts[1].log.too_old(), said);
     }
 }
