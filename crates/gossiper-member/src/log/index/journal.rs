@@ -32,7 +32,7 @@ pub struct Ending {
 pub(crate) enum Event {
     /// A preview has set a value, which took effect at this position.
     Set(Position),
-    /// A key has lost its value in some other way than by `Expired`.
+    /// A preview, or the removal of its topic, has ended a key's value.
     Ended(Arc<str>, Ending),
     /// The TTL of a key's value has ended. This skips no earlier change, unlike the preview of an expired value.
     Expired(Arc<str>, Ending),

@@ -479,7 +479,7 @@ impl Cursor {
         let cached = self.frontier.get_or_insert_with(|| {
             let mut frontier = self.log.frontier(&self.view.selection, position);
             if self.feed.is_none() {
-                // Behind all removed messages, the log knows enough. So `passed` doesn't keep publishers that the log has forgotten.
+                // After the last removed message, the log's frontier is complete. So `passed` can drop the publishers that it lacks.
                 if position < self.log.lock().topics.discards.last {
                     for &id in self.passed.ids() {
                         frontier.add(Mark { position: Position::START, id }, false);
