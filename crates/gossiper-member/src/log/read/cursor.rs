@@ -131,6 +131,8 @@ pub struct Cursor {
     short_lived: Progress,
     /// Covers the messages that it has yielded, or that its bookmarks have covered. A topic knows only where each publisher's
     /// removed messages end. So when unread messages expire, the log forgets how far this subscriber had come among them.
+    ///
+    /// Invariant: it names no message beyond the cursor's [position](Self::position). A watcher doesn't use it.
     passed: Progress,
 }
 

@@ -162,11 +162,8 @@ fn a_reader_that_an_earlier_release_has_created_again_begins_again() {
 fn a_reader_has_the_time_of_its_last_acknowledgement() {
     let mut host = Host::new(8, [id(1, 1), id(1, 2)]);
     for later_ms in [1_000, 5_000] {
-        let reader = host.reader();
-        let mut cursor = reader.cursor();
-        take(host.log(), &mut cursor, 1);
         host.time = Version(TIME_MS + later_ms);
-        host.publish(reader.acknowledge(&cursor.bookmark(), NodeId(8), |_| true).unwrap());
+        host.acknowledge(1);
         assert_eq!(host.reader().moved().0 as u64, host.time.0);
     }
 }

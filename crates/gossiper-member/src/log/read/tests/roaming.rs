@@ -382,7 +382,7 @@ fn slow_a_restarted_node_attributes_the_messages_of_more_topics_than_its_notes_n
 /// The sums of a bookmark stand for the publishers that it can't name, even if some of their messages have expired.
 #[test]
 fn a_subscriber_that_has_read_everything_gets_no_message_again_at_another_node() {
-    for seed in 0..8 {
+    for_seeds(0..8, |seed| {
         let mut random = Random(hash(seed, 0));
         let (publishers, topics) = (30 + random.below(60), random.pick(&[1, 3, 100]));
         let logs = [1, 2].map(|seed| {
@@ -404,8 +404,8 @@ fn a_subscriber_that_has_read_everything_gets_no_message_again_at_another_node()
         let mut bookmark = read(logs[0].log(), "t.*", None, usize::MAX).1;
         for writer in [&logs[1], &logs[0]] {
             let (items, next) = read(writer.log(), "t.*", Some(&bookmark), usize::MAX);
-            assert_eq!(items.into_iter().flatten().next(), None, "seed {seed}");
+            assert_eq!(items.into_iter().flatten().next(), None);
             bookmark = next;
         }
-    }
+    });
 }

@@ -127,7 +127,7 @@ impl Node {
         count
     }
 
-    /// Finishes the node's work, and brings the fates up to date. Other tests check which messages a node keeps.
+    /// Finishes the node's work, and brings the fates up to date. Other tests check retention.
     pub(super) fn settle(&mut self, publishers: &mut Publishers) {
         self.writer.store_hidden();
         self.writer.commit().unwrap();

@@ -27,7 +27,7 @@ pub(super) struct Message {
 
 pub(super) struct Publishers {
     pub(super) topics: Vec<String>,
-    /// In the order of publishing. The nodes and the subscribers name a message by its index.
+    /// In the order of publishing. The nodes and the subscribers refer to messages by these indexes.
     pub(super) all: Vec<Message>,
     pub(super) indexes: BTreeMap<RumorId, usize>,
 }

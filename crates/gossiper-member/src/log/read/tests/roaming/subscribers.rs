@@ -21,7 +21,7 @@ use crate::model::selection::Selection;
 
 const PATTERNS: [&str; 7] = ["a.0", "b.1", "a.*", ">", "a.0 b.1", "*.2 b.*", "a.0 a.>"];
 
-/// What the rules need to know about the cluster, and about the node that a subscriber uses.
+/// The node that a subscriber uses, and the parts of the run that the rules need.
 #[derive(Clone, Copy)]
 pub(super) struct Place<'a> {
     pub(super) mix: &'a Mix,
@@ -120,7 +120,7 @@ impl Subscriber {
     /// Resumes with the bookmark alone, or as a reader does: with several bookmarks, or after an acknowledgement.
     pub(super) fn resume(&mut self, mut bookmark: Bookmark, place: Place<'_>, random: &mut Random) {
         let open = |begin| Cursor::new(place.node.log().clone(), self.selection.clone(), begin);
-        let earlier = self.bookmarks.get(random.below(4) as usize).cloned();
+        let earlier = self.bookmarks.get(random.index(4)).cloned();
         self.cursor = match earlier {
             Some(earlier) if random.chance(3) => {
                 let mut reader = open(Begin::AfterAll(vec![earlier]));
@@ -228,7 +228,8 @@ impl Subscriber {
     fn excuse_retired(&mut self, place: Place<'_>) {
         let Place { publishers, node, mix, .. } = place;
         let retires = |(fate, message): (&Fate, &Message)| {
-            self.topics[message.topic] && (*fate == Fate::Discarded || message.is_removal)
+            let has_removed = message.is_removal && matches!(fate, Fate::Kept(_));
+            self.topics[message.topic] && (*fate == Fate::Discarded || has_removed)
         };
         if self.has_moved && node.fates.iter().zip(&publishers.all).any(retires) {
             let is_crowded = mix.topics as usize > TOPICS_MAX;
