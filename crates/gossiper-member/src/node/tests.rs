@@ -16,6 +16,7 @@ use crate::model::time::LogTime;
 
 mod bare;
 mod channels;
+mod clocks;
 pub(super) mod cluster;
 mod damage;
 mod evicting;

@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
+use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
 use gossiper_core::{NodeId, RumorId};
+use tokio::sync::futures::OwnedNotified;
 use tokio::sync::oneshot;
 
 use crate::cluster::links::Event;
@@ -420,7 +423,7 @@ impl Cluster {
 
     pub(in crate::node) fn follow(&self, at: usize, topics: Selection, begin: Begin) -> Subscriber {
         let log = self.hosts[at].log.clone();
-        Subscriber { cursor: Cursor::new(log.clone(), topics, begin), log }
+        Subscriber { cursor: Cursor::new(log.clone(), topics, begin), log, waiting: None }
     }
 
     /// The messages of a topic.
@@ -432,6 +435,7 @@ impl Cluster {
 pub(in crate::node) struct Subscriber {
     cursor: Cursor,
     log: Log,
+    waiting: Option<Pin<Box<OwnedNotified>>>,
 }
 
 impl Subscriber {
@@ -439,8 +443,17 @@ impl Subscriber {
         self.cursor.bookmark()
     }
 
-    /// Everything that it can get now, except `Live`.
+    /// Everything that it can get now, except `Live`. If there is anything, the log must have woken the subscriber.
     pub(in crate::node) fn read(&mut self) -> Vec<String> {
+        let mut context = Context::from_waker(Waker::noop());
+        let is_asleep =
+            self.waiting.take().is_some_and(|mut it| it.as_mut().poll(&mut context).is_pending());
+        let all = self.read_to_end();
+        assert!(!is_asleep || all.is_empty(), "nothing has woken the subscriber for {all:?}");
+        all
+    }
+
+    fn read_to_end(&mut self) -> Vec<String> {
         let mut all = Vec::new();
         let mut guard = Guard::default();
         loop {
@@ -454,7 +467,11 @@ impl Subscriber {
                     Next::Repairing(_) => return all,
                     next => self.cursor.loaded(next),
                 },
-                Step::Wait(_) | Step::Closed => return all,
+                Step::Wait(news) => {
+                    self.waiting = Some(Box::pin(news));
+                    return all;
+                }
+                Step::Closed => return all,
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Conditions and retries while earlier writes aren't stored yet.
 
 use std::io;
+use std::time::Duration;
 
 use super::*;
 use crate::format::meaning::{Draft, Replaced};
@@ -87,6 +88,10 @@ fn conditions_hold_as_if_each_write_were_stored_at_once() {
                 };
                 let sets = random.bits() % 3 > 0;
                 let meaning = Draft::value("k", if sets { None } else { Some(0) });
+                if random.chance(4) {
+                    // The time of day is set back.
+                    host.now.time -= Duration::from_millis(random.pick(&[1, 500, 5_000]));
+                }
                 writes.push((host.begin(meaning, condition), holds, sets));
                 if holds {
                     (has_value, is_stored) = (sets, false);

@@ -5,7 +5,7 @@ use gossiper_core::StreamDigest;
 
 use super::*;
 use crate::format::attribution::Attribution;
-use crate::format::meaning::{MEANINGS, Meaning};
+use crate::format::meaning::{Draft, MEANINGS, Meaning};
 use crate::log::write::missed::{Missed, Outlook};
 use crate::log::write::previews;
 use crate::log::write::reorder::PATIENCE;
@@ -133,24 +133,46 @@ fn the_oldest_notices_go_to_the_crowd_if_too_many_topics_have_one() {
     assert_eq!(named(&writer, &range(70, 70)), Some(vec!["70".into()]));
 }
 
-#[test]
-fn after_an_earlier_release_has_run_on_the_folder_its_losses_concern_all_topics() {
-    let (teller, folder) = (teller(&disk()), disk());
-    let mut writer = open(&folder, 2);
-    give_up(&mut writer, range(1, 4), Some(&teller));
+/// Stops a writer, and starts an earlier release on its folder. Returns the store of that release.
+fn start_earlier_release(writer: Writer, folder: &Faulty) -> Store {
     let mut epochs = crate::format::epochs::Epochs::clone(&writer.log().end().0);
     epochs.begin(writer.log().end().1, 77);
     drop(writer);
     // Each start of any release begins an epoch.
     let mut store =
         Store::open(Box::new(folder.clone()), 1, FILE_BYTES, &mut |_, _, _| {}).unwrap();
-    assert_ne!(store.note("missed"), None::<&Bytes>, "earlier releases report it, too");
     store.set_note("log", epochs.encode());
     store.sync().unwrap();
+    store
+}
+
+#[test]
+fn after_an_earlier_release_has_run_on_the_folder_its_losses_concern_all_topics() {
+    let (teller, folder) = (teller(&disk()), disk());
+    let mut writer = open(&folder, 2);
+    give_up(&mut writer, range(1, 4), Some(&teller));
+    let store = start_earlier_release(writer, &folder);
+    assert_ne!(store.note("missed"), None::<&Bytes>, "earlier releases report it, too");
     drop(store);
     let writer = open(&folder, 3);
     assert_eq!(reports(&writer), [true; 5]);
     assert_eq!(named(&writer, &range(4, 4)), None);
+}
+
+/// An earlier release doesn't keep such a list up to date, and the second start after it would believe the list again.
+#[test]
+fn after_an_earlier_release_has_run_on_the_folder_no_list_of_previous_values_remains() {
+    let folder = disk();
+    let mut writer = open(&folder, 1);
+    for sequence in 1..=3 {
+        let meaning = Draft::value("k", None).at(Version(TIME_MS + sequence)).encode();
+        let record = Record::new("flags", TIME_MS, b"").with_fields(MEANINGS, &meaning);
+        writer.add(id(1, sequence), record, now().at);
+        writer.commit().unwrap();
+        writer.tick(now());
+    }
+    assert!(start_earlier_release(writer, &folder).note("previous flags").is_some());
+    assert_eq!(open(&folder, 2).note("previous flags"), None);
 }
 
 #[test]

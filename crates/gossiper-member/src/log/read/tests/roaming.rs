@@ -269,8 +269,16 @@ impl Run {
         );
         let bookmarks =
             Vec::from_iter(here.into_iter().map(|it| (it, self.subscribers[it].bookmark())));
+        let notices = |node: &Node| {
+            ["a.0", "b.1", "a.2"].map(|topic| read_all(node.log(), topic).contains(&None))
+        };
+        let (fates, before) = (self.nodes[node].fates.clone(), notices(&self.nodes[node]));
         self.nodes[node].restart(is_crash, &mut self.random, self.now);
         self.nodes[node].settle(&mut self.publishers);
+        // A start applies retention, so it can also discard messages.
+        if !is_crash && self.nodes[node].fates == fates {
+            assert_eq!(notices(&self.nodes[node]), before, "a restart changes the notices");
+        }
         for (number, bookmark) in bookmarks {
             self.resume_at(bookmark, number, node);
         }

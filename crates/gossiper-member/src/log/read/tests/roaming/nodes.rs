@@ -106,22 +106,27 @@ impl Node {
         self.writer = open(&self.disk, &self.retentions, random, now);
     }
 
-    /// Asks the node for the topics of a few messages that it no longer has. Returns how many it has explained.
+    /// Asks the node for the topics of messages that it no longer has, a few at a time. Returns how many it has explained.
     pub(super) fn check_attributions(&self, publishers: &Publishers, random: &mut Random) -> usize {
+        let is_gone = |&at: &usize| {
+            matches!(self.fates[at], Fate::Discarded | Fate::GivenUp)
+                && !publishers.all[at].is_removal
+        };
         let mut count = 0;
         for _ in 0..self.fates.len().min(8) {
-            let at = random.index(self.fates.len());
-            let message = &publishers.all[at];
-            if !matches!(self.fates[at], Fate::Discarded | Fate::GivenUp) || message.is_removal {
-                continue;
-            }
-            let (rumors, topic) = (digests_of([message.id]), message.record.topic());
-            let attribution = self.log().attribute(rumors.iter());
-            let TopicLosses { named, crowd } = attribution.topics_of(&rumors);
-            if attribution.explains(&rumors[0]) {
-                let is_named = named.contains_key(topic) || crowd.topics.may_have(topic);
-                assert!(is_named, "message {at} was in {topic}");
-                count += 1;
+            let drawn = (0..random.pick(&[1, 1, 6])).map(|_| random.index(self.fates.len()));
+            let asked = BTreeSet::from_iter(drawn.filter(is_gone));
+            let question = digests_of(asked.iter().map(|&at| publishers.all[at].id));
+            let attribution = self.log().attribute(question.iter());
+            for at in asked {
+                let message = &publishers.all[at];
+                let (rumors, topic) = (digests_of([message.id]), message.record.topic());
+                let TopicLosses { named, crowd } = attribution.topics_of(&rumors);
+                if attribution.explains(&rumors[0]) {
+                    let is_named = named.contains_key(topic) || crowd.topics.may_have(topic);
+                    assert!(is_named, "message {at} was in {topic}");
+                    count += 1;
+                }
             }
         }
         count
