@@ -123,9 +123,12 @@ impl Scan<'_> {
 
     /// Finds the next [`Shape::SYNCED`] behind an entry that isn't whole.
     fn find_synced(start: u32, bytes: &[u8], header: FileHeader) -> Option<u32> {
-        let content = Shape::SYNCED.encode();
-        let mut locations =
-            (start..).zip(bytes.get(start as usize..)?.windows(ENTRY_HEADER as usize));
+        const ZEROS: [u8; 512] = [0; 512];
+        let (content, rest) = (Shape::SYNCED.encode(), bytes.get(start as usize..)?);
+        // An unfinished segment can end with megabytes of zeros. The entry's kind isn't zero, so it begins before them.
+        let zeros = rest.rchunks(ZEROS.len()).take_while(|it| **it == ZEROS).count() * ZEROS.len();
+        let entries = rest.windows(ENTRY_HEADER as usize).take(rest.len() - zeros);
+        let mut locations = (start..).zip(entries);
         let found = locations.find(|(location, entry)| {
             entry.ends_with(&content)
                 && entry
