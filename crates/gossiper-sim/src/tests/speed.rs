@@ -197,12 +197,19 @@ fn steady_large_values_postpone_a_repair_only_briefly() {
 #[test]
 #[ignore = "many clusters, which .ci/slow runs"]
 fn slow_the_bounds_hold_for_other_sizes_rates_and_numbers_of_nodes() {
+    assert_bounds_in_other_clusters(1);
+}
+
+#[test]
+#[ignore = "many clusters, which .ci/slow runs"]
+fn long_run_the_bounds_hold_in_other_clusters_with_a_second_seed() {
+    assert_bounds_in_other_clusters(2);
+}
+
+fn assert_bounds_in_other_clusters(seed: u64) {
     let mut failures = Vec::new();
     let mut check = |name: String, scenario: Scenario| {
-        for seed in 1..=2 {
-            let name = format!("{name}, seed {seed}");
-            failures.extend(findings(&name, &Scenario { seed, ..scenario.clone() }));
-        }
+        failures.extend(findings(&name, &Scenario { seed, ..scenario }));
     };
     for case @ (nodes, kbit, round_trip_ms, bytes) in [
         (2, 10_000, 80, 1_000_000),
