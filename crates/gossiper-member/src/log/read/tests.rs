@@ -12,6 +12,7 @@ use crate::model::retention::{Retention, Retentions};
 use crate::model::selection::Selection;
 
 mod costs;
+mod forks;
 mod losses;
 mod merging;
 mod readers;

@@ -233,14 +233,15 @@ impl World {
         }
     }
 
-    /// Waits for an answer from each of these nodes, and a little longer for answers that shouldn't come.
+    /// Waits for a prompt answer from each of these nodes, and a little longer for answers that shouldn't come.
     fn collect<T>(
         &mut self,
         expected: &BTreeSet<usize>,
         mut answers: mpsc::UnboundedReceiver<T>,
         from: impl Fn(&T) -> NodeId,
     ) -> BTreeMap<usize, T> {
-        self.cluster.run_until(|_| answers.len() >= expected.len());
+        let time = self.cluster.run_until(|_| answers.len() >= expected.len());
+        assert!(time < SECOND * 3 / 4, "the answers take {time:?}");
         self.cluster.run_for(SECOND / 5);
         assert_eq!(answers.len(), expected.len());
         let answers = iter::from_fn(|| answers.try_recv().ok());

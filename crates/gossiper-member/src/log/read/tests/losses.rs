@@ -22,7 +22,7 @@ fn open(disk: &Faulty, seed: u64) -> Writer {
     Writer::open(Box::new(disk.clone()), FILE_BYTES, retentions, seed, now()).unwrap()
 }
 
-fn range(first: u64, last: u64) -> StreamDigest {
+pub(super) fn range(first: u64, last: u64) -> StreamDigest {
     StreamDigest { origin: NodeId(1), incarnation: 7, upto: 0, beyond: vec![(first, last)] }
 }
 
@@ -34,7 +34,7 @@ fn named(writer: &Writer, rumors: &StreamDigest) -> Option<Vec<String>> {
     attribution.explains(rumors).then(|| topics.collect())
 }
 
-fn give_up(writer: &mut Writer, rumors: StreamDigest, teller: Option<&Writer>) {
+pub(super) fn give_up(writer: &mut Writer, rumors: StreamDigest, teller: Option<&Writer>) {
     let attribute = |teller: &Writer| teller.log().attribute([&rumors].into_iter());
     let attribution = teller.map_or_else(Attribution::default, attribute);
     writer.missed(Missed { rumors: vec![rumors], attribution }, Outlook::Never);
@@ -103,6 +103,23 @@ fn a_node_attributes_nothing_to_publishers_that_it_has_forgotten() {
 }
 
 #[test]
+fn a_restarted_node_still_attributes_the_messages_of_topics_that_it_has_forgotten() {
+    let folder = disk();
+    let mut writer = open(&folder, 1);
+    for first in [1, 1_001] {
+        add(&mut writer, (first..first + 1_000).map(|it| (id(1, it), it.to_string())));
+        writer.tick(now());
+        finish(|| writer.compact().unwrap());
+    }
+    let writer = restart(writer, &folder);
+    for sequence in (1..=2_000).step_by(37) {
+        let topics = writer.log().attribute([range(sequence, sequence)].iter()).topics;
+        let topic = sequence.to_string();
+        assert!(topics.named.contains_key(&*topic) || topics.crowd.topics.may_have(&topic));
+    }
+}
+
+#[test]
 fn messages_that_are_given_up_leave_no_gap_after_a_power_failure() {
     let folder = disk();
     let mut writer = open(&folder, 2);
@@ -121,16 +138,21 @@ fn messages_that_are_given_up_leave_no_gap_after_a_power_failure() {
 
 #[test]
 fn the_oldest_notices_go_to_the_crowd_if_too_many_topics_have_one() {
-    let (mut teller, mut writer) = (open(&disk(), 1), open(&disk(), 2));
+    let folder = disk();
+    let (mut teller, mut writer) = (open(&disk(), 1), open(&folder, 2));
     for sequence in 1..=70 {
         add(&mut teller, [(id(1, sequence), sequence.to_string())]);
         teller.tick(now());
         give_up(&mut writer, range(sequence, sequence), Some(&teller));
     }
-    assert!((1..=70).all(|topic| read_all(writer.log(), &topic.to_string()) == [None]));
-    assert_eq!(read_all(writer.log(), "quiet"), []);
-    assert!(writer.log().attribute([range(1, 1)].iter()).topics.crowd.topics.may_have("1"));
-    assert_eq!(named(&writer, &range(70, 70)), Some(vec!["70".into()]));
+    let crashed = folder.fork();
+    crashed.lose_power();
+    for writer in [writer, open(&crashed, 3)] {
+        assert!((1..=70).all(|topic| read_all(writer.log(), &topic.to_string()) == [None]));
+        assert_eq!(read_all(writer.log(), "quiet"), []);
+        assert!(writer.log().attribute([range(1, 1)].iter()).topics.crowd.topics.may_have("1"));
+        assert_eq!(named(&writer, &range(70, 70)), Some(vec!["70".into()]));
+    }
 }
 
 /// Stops a writer, and starts an earlier release on its folder. Returns the store of that release.
@@ -271,6 +293,19 @@ fn a_notice_ends_with_its_last_message_and_stays_where_the_order_is_broken() {
         assert_eq!(reports(&writer), [false, false, true, false, true]);
         assert_eq!(read_all(writer.log(), "audit")[..3], [Some(id(1, 1)), None, Some(id(1, 4))]);
         writer = restart(writer, &folder);
+    }
+}
+
+#[test]
+fn a_position_passes_a_gap_that_has_closed() {
+    let (mut writer, mut other) = (impatient(&disk()), Writer::in_memory(keeping(9), 3, now()));
+    add(&mut other, (1..=4).map(|it| (id(1, it), "audit")));
+    for (sequence, repeated) in [(2, 2), (3, 0)] {
+        add(&mut writer, [(id(1, sequence), "audit")]);
+        writer.tick(now());
+        writer.commit().unwrap();
+        let (_, bookmark) = read(writer.log(), "audit", None, 9);
+        assert_eq!(read(other.log(), "audit", Some(&bookmark), 9).0.len(), repeated);
     }
 }
 

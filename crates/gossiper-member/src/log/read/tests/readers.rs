@@ -4,8 +4,10 @@ use super::*;
 use crate::format::meaning::{Draft, MEANINGS, Meaning};
 use crate::format::reader::{ACKNOWLEDGED, Definition, READERS};
 use crate::log::write::reorder::PATIENCE;
-use crate::log::{Reader, ReaderChange};
+use crate::log::{PATTERN_BYTES_MAX, Reader, ReaderChange};
 use crate::model::numbers::Version;
+use crate::model::random::{Random, hash};
+use crate::model::seeds::for_seeds;
 use crate::model::time::Now;
 
 /// A node, as far as readers need one.
@@ -159,11 +161,35 @@ fn a_reader_that_an_earlier_release_has_created_again_begins_again() {
 }
 
 #[test]
-fn a_reader_has_the_time_of_its_last_acknowledgement() {
-    let mut host = Host::new(8, [id(1, 1), id(1, 2)]);
-    for later_ms in [1_000, 5_000] {
-        host.time = Version(TIME_MS + later_ms);
-        host.acknowledge(1);
-        assert_eq!(host.reader().moved().0 as u64, host.time.0);
+fn the_patterns_of_a_reader_can_reach_their_limit() {
+    let host = Host::new(8, []);
+    let mut patterns = Vec::from_iter((0..PATTERN_BYTES_MAX / 128).map(|it| format!("{it:0128}")));
+    for fits in [true, false] {
+        let created = host.log().create_reader("r", patterns.clone(), Begin::Start, now());
+        assert_eq!(created.is_ok(), fits);
+        patterns.push("x".into());
     }
+}
+
+#[test]
+fn a_reader_has_the_time_of_its_last_acknowledgement_at_any_node() {
+    for_seeds(0..8, |seed| {
+        let mut random = Random(hash(seed, 0));
+        let mut hosts = [8, 9].map(|number| Host::new(number, (1..=40).map(|it| id(1, it))));
+        let (mut time, mut sent) = (Version(TIME_MS), [0; 2]);
+        for _ in 0..5 {
+            for _ in 0..1 + random.below(3) {
+                time.0 += 1_000;
+                let host = &mut hosts[random.index(2)];
+                host.time = time;
+                host.acknowledge(1);
+            }
+            for (from, to) in [(0, 1), (1, 0)] {
+                let news = hosts[from].published[sent[from]..].to_vec();
+                sent[from] += news.len();
+                hosts[to].receive(&news);
+                assert_eq!(hosts[to].reader().moved().0 as u64, time.0);
+            }
+        }
+    });
 }

@@ -173,6 +173,9 @@ fn a_topic_that_keeps_any_count_loses_nothing_and_is_refused_only_in_a_full_room
         assert!(
             fits("a") && !fits("audit") && node.writer.log().check_budget("flags", "k").is_ok()
         );
+        let change = Meaning::versioned("k", Version(1), None).encode();
+        let change = node.record("audit", 0).with_fields(MEANINGS, &change);
+        assert!(node.writer.log().check_room(&change).is_ok(), "keys have the budget instead");
         node.flood("audit", 2_000);
         assert_eq!(node.count("audit"), accepted + 2_000);
     }

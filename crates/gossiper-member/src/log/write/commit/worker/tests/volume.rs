@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::format::meaning::{MEANINGS, Meaning};
+use crate::log::write::previews;
 use crate::log::write::tests::FILE_BYTES;
 use crate::model::numbers::Version;
 use crate::model::random::Random;
@@ -106,6 +107,25 @@ fn a_log_that_uses_up_the_rest_of_a_shared_volume_evicts() {
             assert!(machine.evicted() > 500);
             machine = Machine::start(machine.disk.copy());
         }
+    }
+}
+
+#[test]
+fn a_log_that_has_outgrown_its_volume_evicts_for_the_values_that_it_fetches() {
+    let mut machine = Machine::with_history(0);
+    machine.take(VOLUME * 7 / 10);
+    assert_eq!(machine.compete(500, 0), 500);
+    for sequence in 1..=VOLUME as u64 / 10 / 4_000 {
+        let meaning = Meaning::versioned(&sequence.to_string(), Version(1), None).encode();
+        let record = Record::new("keys", TIME_MS, &[7; 4_000]).with_fields(MEANINGS, &meaning);
+        let value = (RumorId { origin: NodeId(2), ..id(sequence) }, record);
+        machine.ticks += 1;
+        let (now, mut batch) = (after(machine.ticks), Batch::default());
+        batch.tasks.push(Task::Preview(previews::Step::Add(vec![value])));
+        batch.tasks.push(Task::Preview(previews::Step::Commit(Vec::new())));
+        carry_out(&mut machine.worker, vec![machine.committer.submit(batch, now.at)], now);
+        let value = machine.worker.writer.log().value("keys", &sequence.to_string(), now.at);
+        assert!(value.is_some(), "value {sequence}");
     }
 }
 
