@@ -91,9 +91,9 @@ impl Scan<'_> {
         let mut bytes = vec![0; promised.unwrap_or(len).min(len) as usize];
         disk.read(header.number, 0, &mut bytes)?;
         let (mut end, mut damage) = (self.read_from(FILE_HEADER, &bytes), Vec::new());
-        let promised = promised.unwrap_or(0);
+        let (promised, written) = (promised.unwrap_or(0), without_unused_end(&bytes));
         while let Some(synced) =
-            Self::find_synced(end, &bytes, header).or((end < promised).then_some(promised))
+            Self::find_synced(end, written, header).or((end < promised).then_some(promised))
         {
             let next = self.take_damaged(end, &bytes[..bytes.len().min(synced as usize)]);
             if next.is_none() {
@@ -123,12 +123,9 @@ impl Scan<'_> {
 
     /// Finds the next [`Shape::SYNCED`] behind an entry that isn't whole.
     fn find_synced(start: u32, bytes: &[u8], header: FileHeader) -> Option<u32> {
-        const ZEROS: [u8; 512] = [0; 512];
-        let (content, rest) = (Shape::SYNCED.encode(), bytes.get(start as usize..)?);
-        // An unfinished segment can end with megabytes of zeros. The entry's kind isn't zero, so it begins before them.
-        let zeros = rest.rchunks(ZEROS.len()).take_while(|it| **it == ZEROS).count() * ZEROS.len();
-        let entries = rest.windows(ENTRY_HEADER as usize).take(rest.len() - zeros);
-        let mut locations = (start..).zip(entries);
+        let content = Shape::SYNCED.encode();
+        let mut locations =
+            (start..).zip(bytes.get(start as usize..)?.windows(ENTRY_HEADER as usize));
         let found = locations.find(|(location, entry)| {
             entry.ends_with(&content)
                 && entry
@@ -156,5 +153,28 @@ impl Scan<'_> {
             start += shape.size();
         }
         start
+    }
+}
+
+/// Cuts off most of the zeros at the end of an unfinished segment, which can be megabytes. The header of an entry that ends with
+/// zeros stays whole.
+fn without_unused_end(bytes: &[u8]) -> &[u8] {
+    const ZEROS: [u8; 512] = [0; 512];
+    let zeros = bytes.rchunks(ZEROS.len()).take_while(|it| **it == ZEROS).count() * ZEROS.len();
+    &bytes[..bytes.len() - zeros.saturating_sub(ENTRY_HEADER as usize)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sync_before_any_number_of_zeros_stays_whole() {
+        let sync = Shape::SYNCED.encode();
+        for zeros in 0..2_000 {
+            let bytes = [&sync[..], &vec![0; zeros]].concat();
+            let written = without_unused_end(&bytes);
+            assert!(written.starts_with(&sync) && written.len() < 1_000, "{zeros}");
+        }
     }
 }
