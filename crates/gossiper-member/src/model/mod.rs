@@ -13,6 +13,8 @@ pub mod retention;
 #[cfg(test)]
 pub(crate) mod seeds;
 pub mod selection;
+#[cfg(test)]
+pub(crate) mod sleep;
 pub mod time;
 #[cfg(test)]
 pub(crate) mod watchdog;

@@ -209,7 +209,7 @@ fn long_run_the_bounds_hold_in_other_clusters_with_a_second_seed() {
 fn assert_bounds_in_other_clusters(seed: u64) {
     let mut failures = Vec::new();
     let mut check = |name: String, scenario: Scenario| {
-        failures.extend(findings(&name, &Scenario { seed, ..scenario }));
+        failures.extend(findings(&format!("{name}, seed {seed}"), &Scenario { seed, ..scenario }));
     };
     for case @ (nodes, kbit, round_trip_ms, bytes) in [
         (2, 10_000, 80, 1_000_000),

@@ -12,6 +12,8 @@ use crate::model::time::TOLERANCE_MS;
 const RELAY: NodeId = NodeId(5);
 const LISTENER: NodeId = NodeId(6);
 const STEP_MS: i64 = 5_000;
+/// The publisher's clock is slow, exact, or fast.
+const DRIFTS_MS: [i64; 3] = [-2, 0, 2];
 
 /// A node that hears of the clock of [`PEER`].
 struct Run {
@@ -24,7 +26,7 @@ struct Run {
 }
 
 impl Run {
-    fn new(random: &mut Random) -> Self {
+    fn new(drift_ms: i64, random: &mut Random) -> Self {
         let mut host = Host::new();
         for peer in [RELAY, LISTENER] {
             host.pass(Input::Member(Event::Known(peer)));
@@ -32,7 +34,7 @@ impl Run {
         }
         let clock_ms = host.now.wall().0 + random.pick(&[-3_600_000, 0, 90_000]);
         let stream = (PEER, clock_ms as u64 * 1_000_000);
-        let mut run = Self { host, stream, clock_ms, drift_ms: random.pick(&[-2, 0, 2]) };
+        let mut run = Self { host, stream, clock_ms, drift_ms };
         run.tell(PEER, Packet::Source, 0);
         run
     }
@@ -44,9 +46,9 @@ impl Run {
         self.host.pass(Input::Wakeup);
     }
 
-    /// Gives the node a reading that is wrong by so much. Returns whether the node passes its own reading on.
-    fn tell(&mut self, from: NodeId, kind: fn(Source) -> Packet, error_ms: i64) -> bool {
-        let clock_ms = Some(self.clock_ms + error_ms);
+    /// Gives the node a reading that is ahead by so much. Returns whether the node passes its own reading on.
+    fn tell(&mut self, from: NodeId, kind: fn(Source) -> Packet, lead_ms: i64) -> bool {
+        let clock_ms = Some(self.clock_ms + lead_ms);
         let source = Source { stream: self.stream, name: "p".into(), clock_ms, previous: None };
         self.host.node.handle(Input::Received { from, packet: kind(source) }, self.host.now);
         let is_correction =
@@ -62,20 +64,22 @@ impl Run {
 }
 
 #[test]
-fn no_late_packet_and_no_wrong_reading_of_a_relay_changes_the_age_of_messages() {
-    for_cases(6, |random| {
-        let mut run = Run::new(random);
-        for _ in 0..2_000 {
-            run.advance(1);
-            run.tell(PEER, Packet::Clock, -i64::from(random.below(100)));
-            let error_ms = 3_000 + i64::from(random.below(60_000));
-            match random.below(8) {
-                0 => _ = run.tell(PEER, Packet::Clock, -error_ms),
-                1 => _ = run.tell(RELAY, Packet::Clock, error_ms),
-                2 => _ = run.tell(RELAY, Packet::Source, error_ms),
-                _ => {}
+fn the_age_of_messages_stays_right_after_one_late_reading_or_one_that_a_relay_has_made_too_old() {
+    for_cases(2, |random| {
+        for drift_ms in DRIFTS_MS {
+            let (mut run, mut is_late) = (Run::new(drift_ms, random), false);
+            for _ in 0..2_000 {
+                run.advance(1);
+                let long_ms = 3_000 + i64::from(random.below(60_000));
+                // Two late readings in a row can't be told from a clock that has fallen behind.
+                is_late = !is_late && random.chance(8);
+                let delay_ms = if is_late { long_ms } else { random.below(100).into() };
+                run.tell(PEER, Packet::Clock, -delay_ms);
+                if random.chance(4) {
+                    run.tell(RELAY, random.pick(&[Packet::Clock, Packet::Source]), long_ms);
+                }
+                assert!(run.error_ms().abs() <= TOLERANCE_MS + 100, "{} ms", run.error_ms());
             }
-            assert!(run.error_ms().abs() <= TOLERANCE_MS + 100, "{} ms", run.error_ms());
         }
     });
 }
@@ -83,7 +87,7 @@ fn no_late_packet_and_no_wrong_reading_of_a_relay_changes_the_age_of_messages() 
 #[test]
 fn peers_get_a_correction_if_messages_have_seemed_too_old_after_a_silence() {
     for_cases(40, |random| {
-        let mut run = Run::new(random);
+        let mut run = Run::new(random.pick(&DRIFTS_MS), random);
         run.advance(random.pick(&[10, 10_000, 100_000]));
         let was_too_old = run.error_ms() > TOLERANCE_MS;
         let is_passed_on = run.tell(PEER, random.pick(&[Packet::Clock, Packet::Source]), 0);

@@ -2,14 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
-use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
 use gossiper_core::{NodeId, RumorId};
-use tokio::sync::futures::OwnedNotified;
 use tokio::sync::oneshot;
 
 use crate::cluster::links::Event;
@@ -32,6 +29,7 @@ use crate::model::ranges::stream_of;
 use crate::model::retention::Retentions;
 use crate::model::seeds::for_seeds;
 use crate::model::selection::Selection;
+use crate::model::sleep::Sleep;
 use crate::model::time::Now;
 use crate::node::past::Past;
 use crate::node::{Found, Input, Limits, Node, Output, Seed, Status};
@@ -435,7 +433,7 @@ impl Cluster {
 pub(in crate::node) struct Subscriber {
     cursor: Cursor,
     log: Log,
-    waiting: Option<Pin<Box<OwnedNotified>>>,
+    waiting: Option<Sleep>,
 }
 
 impl Subscriber {
@@ -445,9 +443,7 @@ impl Subscriber {
 
     /// Everything that it can get now, except `Live`. If there is anything, the log must have woken the subscriber.
     pub(in crate::node) fn read(&mut self) -> Vec<String> {
-        let mut context = Context::from_waker(Waker::noop());
-        let is_asleep =
-            self.waiting.take().is_some_and(|mut it| it.as_mut().poll(&mut context).is_pending());
+        let is_asleep = self.waiting.take().is_some_and(|mut it| it.lasts());
         let all = self.read_to_end();
         assert!(!is_asleep || all.is_empty(), "nothing has woken the subscriber for {all:?}");
         all
@@ -468,7 +464,7 @@ impl Subscriber {
                     next => self.cursor.loaded(next),
                 },
                 Step::Wait(news) => {
-                    self.waiting = Some(Box::pin(news));
+                    self.waiting = Some(Sleep::until(news));
                     return all;
                 }
                 Step::Closed => return all,

@@ -241,6 +241,7 @@ impl World {
         from: impl Fn(&T) -> NodeId,
     ) -> BTreeMap<usize, T> {
         let time = self.cluster.run_until(|_| answers.len() >= expected.len());
+        // The daemon waits a second for the members, and a real network needs some of that time.
         assert!(time < SECOND * 3 / 4, "the answers take {time:?}");
         self.cluster.run_for(SECOND / 5);
         assert_eq!(answers.len(), expected.len());

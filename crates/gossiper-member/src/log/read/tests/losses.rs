@@ -115,7 +115,9 @@ fn a_restarted_node_still_attributes_the_messages_of_topics_that_it_has_forgotte
     for sequence in (1..=2_000).step_by(37) {
         let topics = writer.log().attribute([range(sequence, sequence)].iter()).topics;
         let topic = sequence.to_string();
-        assert!(topics.named.contains_key(&*topic) || topics.crowd.topics.may_have(&topic));
+        let is_named = topics.named.contains_key(&*topic);
+        assert!(is_named || topics.crowd.topics.may_have(&topic), "{topic}");
+        assert!(!is_named || sequence > 1, "the node has forgotten the oldest topic");
     }
 }
 
@@ -181,7 +183,7 @@ fn after_an_earlier_release_has_run_on_the_folder_its_losses_concern_all_topics(
     assert_eq!(named(&writer, &range(4, 4)), None);
 }
 
-/// An earlier release doesn't keep such a list up to date, and the second start after it would believe the list again.
+/// An earlier release doesn't keep the lists of previous values up to date. The second start after it would believe them again.
 #[test]
 fn after_an_earlier_release_has_run_on_the_folder_no_list_of_previous_values_remains() {
     let folder = disk();
@@ -194,7 +196,9 @@ fn after_an_earlier_release_has_run_on_the_folder_no_list_of_previous_values_rem
         writer.tick(now());
     }
     assert!(start_earlier_release(writer, &folder).note("previous flags").is_some());
-    assert_eq!(open(&folder, 2).note("previous flags"), None);
+    // A stop would write a new list, so this node crashes.
+    let _running = open(&folder, 2);
+    assert_eq!(open(&folder.fork(), 3).note("previous flags"), None);
 }
 
 #[test]
@@ -297,15 +301,16 @@ fn a_notice_ends_with_its_last_message_and_stays_where_the_order_is_broken() {
 }
 
 #[test]
-fn a_position_passes_a_gap_that_has_closed() {
+fn a_bookmark_passes_a_gap_that_has_closed() {
     let (mut writer, mut other) = (impatient(&disk()), Writer::in_memory(keeping(9), 3, now()));
     add(&mut other, (1..=4).map(|it| (id(1, it), "audit")));
-    for (sequence, repeated) in [(2, 2), (3, 0)] {
+    // While message 3 is missing, the other node also sends message 4 again.
+    for (sequence, count) in [(2, 2), (3, 0)] {
         add(&mut writer, [(id(1, sequence), "audit")]);
         writer.tick(now());
         writer.commit().unwrap();
         let (_, bookmark) = read(writer.log(), "audit", None, 9);
-        assert_eq!(read(other.log(), "audit", Some(&bookmark), 9).0.len(), repeated);
+        assert_eq!(read(other.log(), "audit", Some(&bookmark), 9).0.len(), count);
     }
 }
 

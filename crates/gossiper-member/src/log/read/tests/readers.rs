@@ -4,7 +4,7 @@ use super::*;
 use crate::format::meaning::{Draft, MEANINGS, Meaning};
 use crate::format::reader::{ACKNOWLEDGED, Definition, READERS};
 use crate::log::write::reorder::PATIENCE;
-use crate::log::{PATTERN_BYTES_MAX, Reader, ReaderChange};
+use crate::log::{PATTERN_BYTES_MAX, Reader, ReaderChange, ReaderRefusal};
 use crate::model::numbers::Version;
 use crate::model::random::{Random, hash};
 use crate::model::seeds::for_seeds;
@@ -166,7 +166,11 @@ fn the_patterns_of_a_reader_can_reach_their_limit() {
     let mut patterns = Vec::from_iter((0..PATTERN_BYTES_MAX / 128).map(|it| format!("{it:0128}")));
     for fits in [true, false] {
         let created = host.log().create_reader("r", patterns.clone(), Begin::Start, now());
-        assert_eq!(created.is_ok(), fits);
+        assert!(if fits {
+            created.is_ok()
+        } else {
+            matches!(created, Err(ReaderRefusal::TooLarge))
+        });
         patterns.push("x".into());
     }
 }

@@ -275,7 +275,7 @@ impl Run {
         let (fates, before) = (self.nodes[node].fates.clone(), notices(&self.nodes[node]));
         self.nodes[node].restart(is_crash, &mut self.random, self.now);
         self.nodes[node].settle(&mut self.publishers);
-        // A start applies retention, so it can also discard messages.
+        // A start applies retention. If that discards messages, new notices are right.
         if !is_crash && self.nodes[node].fates == fates {
             assert_eq!(notices(&self.nodes[node]), before, "a restart changes the notices");
         }

@@ -1,10 +1,6 @@
 //! A subscriber that checks each item against the rules in [the parent module](super).
 
 use std::collections::BTreeSet;
-use std::pin::Pin;
-use std::task::{Context, Waker};
-
-use tokio::sync::futures::OwnedNotified;
 
 use super::super::take;
 use super::Mix;
@@ -18,6 +14,7 @@ use crate::model::numbers::Position;
 use crate::model::progress::Progress;
 use crate::model::random::Random;
 use crate::model::selection::Selection;
+use crate::model::sleep::Sleep;
 
 const PATTERNS: [&str; 7] = ["a.0", "b.1", "a.*", ">", "a.0 b.1", "*.2 b.*", "a.0 a.>"];
 
@@ -40,7 +37,7 @@ pub(super) struct Subscriber {
     /// Where the history ends, until the cursor says that it is over.
     history_end: Option<Position>,
     live_after: Position,
-    waiting: Option<Pin<Box<OwnedNotified>>>,
+    waiting: Option<Sleep>,
     /// The bookmarks at which it has resumed.
     bookmarks: Vec<Bookmark>,
     has_moved: bool,
@@ -146,9 +143,7 @@ impl Subscriber {
     /// Reads up to `max` items. `has_resumed` says that the log is as it was when the cursor began.
     pub(super) fn read(&mut self, max: usize, has_resumed: bool, place: Place<'_>) {
         self.excuse_retired(place);
-        let mut context = Context::from_waker(Waker::noop());
-        let is_asleep =
-            self.waiting.take().is_some_and(|mut it| it.as_mut().poll(&mut context).is_pending());
+        let is_asleep = self.waiting.take().is_some_and(|mut it| it.lasts());
         let (log, mut count, mut guard) = (place.node.log(), 0, Guard::default());
         while count < max {
             guard.step();
@@ -160,7 +155,7 @@ impl Subscriber {
                 }
                 Step::Load(found) => self.cursor.loaded(log.load_all(found).unwrap()),
                 Step::Wait(news) => {
-                    self.waiting = Some(Box::pin(news));
+                    self.waiting = Some(Sleep::until(news));
                     return self.check_end(place);
                 }
                 Step::Closed => panic!("the log is open"),

@@ -115,6 +115,7 @@ fn a_log_that_has_outgrown_its_volume_evicts_for_the_values_that_it_fetches() {
     let mut machine = Machine::with_history(0);
     machine.take(VOLUME * 7 / 10);
     assert_eq!(machine.compete(500, 0), 500);
+    let evicted = machine.evicted();
     for sequence in 1..=VOLUME as u64 / 10 / 4_000 {
         let meaning = Meaning::versioned(&sequence.to_string(), Version(1), None).encode();
         let record = Record::new("keys", TIME_MS, &[7; 4_000]).with_fields(MEANINGS, &meaning);
@@ -127,6 +128,7 @@ fn a_log_that_has_outgrown_its_volume_evicts_for_the_values_that_it_fetches() {
         let value = machine.worker.writer.log().value("keys", &sequence.to_string(), now.at);
         assert!(value.is_some(), "value {sequence}");
     }
+    assert!(0 < evicted && evicted < machine.evicted());
 }
 
 #[test]
