@@ -19,9 +19,9 @@ const DRIFTS_MS: [i64; 3] = [-2, 0, 2];
 struct Run {
     host: Host,
     stream: StreamId,
-    /// What the publisher's clock shows.
+    /// The time on the publisher's clock.
     clock_ms: i64,
-    /// How much that clock gains in each step.
+    /// The time that this clock gains in each step.
     drift_ms: i64,
 }
 

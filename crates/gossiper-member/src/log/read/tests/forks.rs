@@ -23,7 +23,7 @@ fn with_old(count: u64, seed: u64, retentions: Retentions) -> Writer {
     writer
 }
 
-/// Returns the last message in the publisher's backup, and the bookmark of a subscriber that has read all since.
+/// Returns the last message in the publisher's backup, and the bookmark of a subscriber that has read the backup and [`NEW`].
 fn restore(remembered: u64) -> (Previous, Bookmark) {
     let previous = Previous { incarnation: 7, sequence: remembered };
     let mut writer = with_old(remembered, 1, keeping(9));
