@@ -1,6 +1,6 @@
 //! Subscribers are woken for all news, and a status never overtakes those wake-ups.
 
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::task::{Context, Wake, Waker};
@@ -12,6 +12,7 @@ use crate::cluster::links::Event;
 use crate::log::{Begin, Cursor, Log, Step, Taken};
 use crate::model::guard::Guard;
 use crate::model::selection::{Selection, Token};
+use crate::model::sleep::Sleep;
 use crate::node::{Currency, Input};
 
 /// A subscriber's waker. While it is being woken, another thread tries to get past the wake-ups.
@@ -81,7 +82,7 @@ fn closing_the_log_wakes_each_kind_of_subscriber() {
     let (log, now) = (&cluster.hosts[0].log, cluster.now.at);
     let tail = log.tail(Duration::from_secs(60), now);
     let Taken::Nothing(news) = tail.take(now).0 else { panic!("nothing was published") };
-    let mut waits: Vec<Pin<Box<dyn Future<Output = ()>>>> = vec![Box::pin(news)];
+    let (mut sleeps, mut cursors) = (vec![Sleep::until(news)], Vec::new());
     for topics in [Selection::Topic("t".into()), Selection::Patterns(vec![vec![Token::Rest]])] {
         for begin in [Begin::Start, Begin::Latest] {
             let mut cursor = Cursor::new(log.clone(), topics.clone(), begin);
@@ -89,14 +90,12 @@ fn closing_the_log_wakes_each_kind_of_subscriber() {
                 Step::Wait(news) => Some(news),
                 _ => None,
             });
-            waits.push(Box::pin(async move {
-                news.expect("nothing was published").await;
-                drop(cursor);
-            }));
+            sleeps.push(Sleep::until(news.expect("nothing was published")));
+            // The log needn't wake a subscriber whose cursor has been dropped.
+            cursors.push(cursor);
         }
     }
-    let context = &mut Context::from_waker(Waker::noop());
-    assert!(waits.iter_mut().all(|wait| wait.as_mut().poll(context).is_pending()));
+    assert!(sleeps.iter_mut().all(Sleep::lasts));
     log.close();
-    assert!(waits.iter_mut().all(|wait| wait.as_mut().poll(context).is_ready()));
+    assert!(!sleeps.iter_mut().any(Sleep::lasts));
 }

@@ -2,12 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::mem;
-use std::pin::Pin;
-use std::task::{Context, Waker};
 use std::time::Duration;
 
 use gossiper_core::RumorId;
-use tokio::sync::futures::OwnedNotified;
 
 use crate::format::meaning::Meaning;
 use crate::log::write::tests::world::{Values, World, for_each_world, listed};
@@ -15,6 +12,7 @@ use crate::log::{Begin, Cursor, EndReason, Known, Step, Watch, Yield, digest_of}
 use crate::model::guard::Guard;
 use crate::model::numbers::Version;
 use crate::model::selection::Selection;
+use crate::model::sleep::Sleep;
 
 const PATTERNS: [&[&str]; 6] = [&["t.b"], &["t.a"], &[">"], &["t.*"], &["t", "t.b"], &["*.b", "a"]];
 
@@ -23,7 +21,7 @@ struct Watcher {
     watch: Watch,
     cursor: Cursor,
     /// It takes no step before this has ended.
-    wait: Option<Pin<Box<OwnedNotified>>>,
+    wait: Option<Sleep>,
     is_live: bool,
     values: Values,
     /// The values that it had before [`Yield::Restarted`], and hasn't heard of since.
@@ -82,10 +80,8 @@ impl Watcher {
     }
 
     fn read(&mut self, world: &mut World, mut count: usize) {
-        let (mut guard, mut context) = (Guard::default(), Context::from_waker(Waker::noop()));
-        while count > 0
-            && self.wait.as_mut().is_none_or(|it| it.as_mut().poll(&mut context).is_ready())
-        {
+        let mut guard = Guard::default();
+        while count > 0 && !self.wait.as_mut().is_some_and(Sleep::lasts) {
             guard.step();
             (self.wait, count) = (None, count - 1);
             match self.cursor.step() {
@@ -97,7 +93,7 @@ impl Watcher {
                     }
                     self.cursor.loaded(world.log().load_all(found).unwrap());
                 }
-                Step::Wait(news) => self.wait = Some(Box::pin(news)),
+                Step::Wait(news) => self.wait = Some(Sleep::until(news)),
                 Step::Closed => panic!("the log is open"),
             }
         }

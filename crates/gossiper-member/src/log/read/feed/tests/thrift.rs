@@ -1,12 +1,11 @@
 //! A watcher pays only for what has changed: when it resumes, sleeps, or skips renewals.
 
-use std::pin::pin;
-use std::task::{Context, Waker};
 use std::time::Duration;
 
 use super::*;
 use crate::log::digest_of;
 use crate::model::guard::Guard;
+use crate::model::sleep::Sleep;
 
 fn open(log: &Fixture, pattern: &str, watch: Watch) -> Cursor {
     Cursor::new(
@@ -218,7 +217,7 @@ fn a_watcher_is_woken_exactly_when_it_has_news() {
         }
         for (cursor, wait) in cursors.iter_mut().zip(waits) {
             let Step::Wait(news) = wait else { panic!("{wait:?}") };
-            let is_woken = pin!(news).poll(&mut Context::from_waker(Waker::noop())).is_ready();
+            let is_woken = !Sleep::until(news).lasts();
             assert_eq!(is_woken, !events(&log, cursor).is_empty(), "step {step}");
         }
     }
