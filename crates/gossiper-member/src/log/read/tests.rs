@@ -1,15 +1,18 @@
 //! Subscribers, readers, and notices, on logs that are fed by hand.
 
-use gossiper_core::{NodeId, RumorId};
+use gossiper_core::{NodeId, RumorId, StreamDigest};
 
+use crate::format::attribution::Attribution;
 use crate::format::bookmark::Bookmark;
 use crate::format::record::Record;
 use crate::log::write::Writer;
-use crate::log::write::tests::{TIME_MS, now};
+use crate::log::write::missed::{Missed, Outlook};
+use crate::log::write::tests::{FILE_BYTES, TIME_MS, now};
 use crate::log::{Begin, Cursor, Log, Step, Yield};
 use crate::model::guard::Guard;
 use crate::model::retention::{Retention, Retentions};
 use crate::model::selection::Selection;
+use crate::store::faulty::Faulty;
 
 mod costs;
 mod forks;
@@ -17,6 +20,7 @@ mod losses;
 mod merging;
 mod readers;
 mod roaming;
+mod starts;
 
 fn id(origin: u64, sequence: u64) -> RumorId {
     RumorId { origin: NodeId(origin), incarnation: 7, sequence }
@@ -27,10 +31,29 @@ fn keeping(count: usize) -> Retentions {
     Retentions { default: Retention { count, ..Retention::default() }, ..Retentions::default() }
 }
 
+/// A node that keeps the messages of the topic `audit`, and no others.
+fn open(disk: &Faulty, seed: u64) -> Writer {
+    let mut retentions = keeping(0);
+    retentions.topics.insert("audit".into(), Retention::FOREVER);
+    Writer::open(Box::new(disk.clone()), FILE_BYTES, retentions, seed, now()).unwrap()
+}
+
 fn add<T: AsRef<str>>(writer: &mut Writer, messages: impl IntoIterator<Item = (RumorId, T)>) {
     for (id, topic) in messages {
         writer.add(id, Record::new(topic.as_ref(), TIME_MS, b""), now().at);
     }
+    writer.commit().unwrap();
+}
+
+fn range(first: u64, last: u64) -> StreamDigest {
+    StreamDigest { origin: NodeId(1), incarnation: 7, upto: 0, beyond: vec![(first, last)] }
+}
+
+/// Gives up on messages. `teller` is a member that may know their topics.
+fn give_up(writer: &mut Writer, rumors: StreamDigest, teller: Option<&Writer>) {
+    let attribute = |teller: &Writer| teller.log().attribute([&rumors].into_iter());
+    let attribution = teller.map_or_else(Attribution::default, attribute);
+    writer.missed(Missed { rumors: vec![rumors], attribution }, Outlook::Never);
     writer.commit().unwrap();
 }
 

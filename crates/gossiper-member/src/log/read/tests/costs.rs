@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use gossiper_core::StreamDigest;
-
 use super::*;
 use crate::format::meaning::{MEANINGS, Meaning};
 use crate::format::record::Previous;

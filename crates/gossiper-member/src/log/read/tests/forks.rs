@@ -1,6 +1,5 @@
 //! Subscribers that have read a restored publisher's new stream elsewhere, and resume at a node that has more of its old stream.
 
-use super::losses::{give_up, range};
 use super::*;
 use crate::format::record::Previous;
 use crate::format::source::Source;

@@ -1,30 +1,16 @@
 //! Which topics report messages that never arrived, and how a node names them for its peers.
 
 use bytes::Bytes;
-use gossiper_core::StreamDigest;
 
 use super::*;
-use crate::format::attribution::Attribution;
 use crate::format::meaning::{Draft, MEANINGS, Meaning};
-use crate::log::write::missed::{Missed, Outlook};
 use crate::log::write::previews;
 use crate::log::write::reorder::PATIENCE;
-use crate::log::write::tests::{FILE_BYTES, disk};
+use crate::log::write::tests::disk;
 use crate::model::guard::finish;
 use crate::model::numbers::Version;
 use crate::model::time::Now;
 use crate::store::Store;
-use crate::store::faulty::Faulty;
-
-fn open(disk: &Faulty, seed: u64) -> Writer {
-    let mut retentions = keeping(0);
-    retentions.topics.insert("audit".into(), Retention::FOREVER);
-    Writer::open(Box::new(disk.clone()), FILE_BYTES, retentions, seed, now()).unwrap()
-}
-
-pub(super) fn range(first: u64, last: u64) -> StreamDigest {
-    StreamDigest { origin: NodeId(1), incarnation: 7, upto: 0, beyond: vec![(first, last)] }
-}
 
 /// The topics that a node names for some messages, if it knows them.
 fn named(writer: &Writer, rumors: &StreamDigest) -> Option<Vec<String>> {
@@ -32,13 +18,6 @@ fn named(writer: &Writer, rumors: &StreamDigest) -> Option<Vec<String>> {
     let topics = attribution.topics.named.keys().map(|topic| topic.to_string());
     let topics = topics.chain((!attribution.topics.crowd.is_empty()).then(|| "crowd".into()));
     attribution.explains(rumors).then(|| topics.collect())
-}
-
-pub(super) fn give_up(writer: &mut Writer, rumors: StreamDigest, teller: Option<&Writer>) {
-    let attribute = |teller: &Writer| teller.log().attribute([&rumors].into_iter());
-    let attribution = teller.map_or_else(Attribution::default, attribute);
-    writer.missed(Missed { rumors: vec![rumors], attribution }, Outlook::Never);
-    writer.commit().unwrap();
 }
 
 /// A node that has removed messages 1 to 4, and keeps the fifth.
