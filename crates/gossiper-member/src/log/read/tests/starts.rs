@@ -39,7 +39,8 @@ fn a_restart_adds_no_notice_to_a_removed_topic() {
     let removal = message.clone().with_fields(MEANINGS, &removal.encode());
     // The removed message fills a segment, which compaction then deletes.
     let records = [Record::new("audit", TIME_MS, &[0; FILE_BYTES as usize]), removal, message];
-    // A restart may end a notice that lies directly before the removal, because the topic has removed all messages before it.
+    // The loss never lies directly before the removal, which is message 2. A restart may end such a notice, because the topic has
+    // removed all messages before it.
     for loss_before in [1, 3] {
         let folder = disk();
         let (mut writer, mut other) = (open(&folder, 1), open(&disk(), 3));
