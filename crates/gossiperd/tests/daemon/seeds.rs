@@ -224,6 +224,7 @@ fn a_node_of_an_older_release_is_a_witness_and_founds_a_cluster_with_this_one() 
     witness_and_found("0.8.0");
     witness_and_found("0.9.0");
     witness_and_found("0.10.0");
+    witness_and_found("0.11.0");
 }
 
 fn witness_and_found(version: &str) {

@@ -130,6 +130,7 @@ fn a_cluster_of_an_older_release_upgrades_leaves_and_rolls_back() {
     upgrade_leave_and_roll_back("0.8.0");
     upgrade_leave_and_roll_back("0.9.0");
     upgrade_leave_and_roll_back("0.10.0");
+    upgrade_leave_and_roll_back("0.11.0");
 }
 
 fn upgrade_leave_and_roll_back(version: &str) {

@@ -230,6 +230,7 @@ fn an_older_release_shares_stages_with_machines_that_come_and_go() {
     share_stages("0.8.0");
     share_stages("0.9.0");
     share_stages("0.10.0");
+    share_stages("0.11.0");
 }
 
 fn share_stages(version: &str) {
