@@ -6,6 +6,7 @@
 mod types;
 
 mod v0_11;
+mod v0_12;
 mod v0_4;
 
 use std::collections::BTreeSet;

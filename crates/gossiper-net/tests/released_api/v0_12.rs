@@ -1,0 +1,10 @@
+//! What version 0.12 has added.
+
+use gossiper_net::*;
+
+#[test]
+fn direct_copies() {
+    types! {
+        struct Arrival: Clone { is_copy: bool, .. }
+    }
+}
