@@ -123,7 +123,7 @@
 //!
 //! ```sh
 //! cargo test -p gossiper-member
-//! GOSSIPER_MODEL_SECONDS=300 cargo test -p gossiper-member --lib agrees_with_the_model -- --ignored
+//! .ci/hunt seeds 300 agrees_with_the_model
 //! cargo run --release -- sim --swarm --network --seeds 1000
 //! ```
 

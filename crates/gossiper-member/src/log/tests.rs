@@ -20,6 +20,7 @@ use crate::model::random::Random;
 use crate::model::ranges::stream_of;
 use crate::model::retention::Retention;
 use crate::model::retention::Retentions;
+use crate::model::seeds::for_seeds;
 use crate::model::selection::Selection;
 use crate::model::time::Now;
 use crate::store::faulty::Faulty;
@@ -94,7 +95,7 @@ fn after_a_restart_only_those_who_missed_an_expired_message_get_a_notice() {
 
 #[test]
 fn a_client_that_changes_nodes_all_the_time_gets_each_message_once() {
-    for seed in 0..10 {
+    for_seeds(0..10, |seed| {
         let (mut random, origins) = (Random(seed), [1, 3, 34][seed as usize % 3]);
         let each = 3_400 / origins;
         let logs = [1, 2, 3].map(|number| {
@@ -122,7 +123,7 @@ fn a_client_that_changes_nodes_all_the_time_gets_each_message_once() {
             }
             bookmark = Some(next);
         }
-    }
+    });
 }
 
 #[test]
@@ -191,7 +192,7 @@ fn get(writer: &Writer, key: u32, now: Now) -> Option<RumorId> {
 
 #[test]
 fn the_newest_value_wins_whatever_the_order_and_outlasts_restarts_and_years() {
-    for seed in 0..20 {
+    for_seeds(0..20, |seed| {
         let (mut random, mut disk) = (Random(seed), disk());
         let (mut writer, mut model, mut cleared) = (open(&disk, 3, 1, now()), BTreeMap::new(), 0);
         for origin in 0..300 {
@@ -230,7 +231,7 @@ fn the_newest_value_wins_whatever_the_order_and_outlasts_restarts_and_years() {
                 );
             }
         }
-    }
+    });
 }
 
 #[test]

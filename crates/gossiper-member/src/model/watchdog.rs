@@ -17,9 +17,8 @@ const TICK: Duration = Duration::from_millis(10);
 pub(crate) fn start() {
     static STARTED: Once = Once::new();
     STARTED.call_once(|| {
-        // Long runs have no limit, and neither has the log's model if the user sets its duration.
-        let is_long = env::args().any(|it| it.contains("long_run_"));
-        if !is_long && env::var_os("GOSSIPER_MODEL_SECONDS").is_none() {
+        // Long runs have no limit.
+        if !env::args().any(|it| it.contains("long_run_")) {
             let has_slow = env::args().any(|it| it == "--ignored" || it == "--include-ignored");
             thread::spawn(move || watch(if has_slow { SLOW_MAX } else { ORDINARY_MAX }));
         }

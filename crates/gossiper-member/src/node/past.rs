@@ -238,6 +238,7 @@ mod tests {
     use crate::log::write::tests::{disk, now, open_with};
     use crate::model::numbers::Version;
     use crate::model::random::{Random, hash};
+    use crate::model::seeds::for_seeds;
 
     #[test]
     fn core_and_log_agree_on_places_although_the_start_has_removed_a_message() {
@@ -305,7 +306,7 @@ mod tests {
 
     #[test]
     fn a_folder_keeps_its_number_and_its_cluster_and_a_renamed_one_looks_for_its_original() {
-        for seed in 0..30 {
+        for_seeds(0..30, |seed| {
             let (mut random, disk, at) = (Random(hash(seed, 0)), disk(), now().at);
             let (mut name, mut numbers, mut identity) = ("a", Vec::new(), None);
             let (mut joining, mut required, mut is_sparse, mut is_last) =
@@ -380,7 +381,7 @@ mod tests {
                 }
                 writer.commit_notes().unwrap();
             }
-        }
+        });
     }
 
     /// The folder's members tell: the secret has made one of their keys, or the cluster knows one of them.

@@ -1,5 +1,4 @@
 use std::collections::BTreeSet;
-use std::env;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, Instant};
 
@@ -8,6 +7,7 @@ use super::faulty::Faulty;
 use super::*;
 use crate::model::guard::{Guard, finish};
 use crate::model::random::Random;
+use crate::model::seeds::for_seeds;
 
 const FILE_BYTES: u32 = 64 << 10;
 const KIND: u8 = 20;
@@ -224,22 +224,15 @@ fn check_incomplete_copy(disk: &Faulty, locations: &BTreeMap<u64, Location>, ran
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_nothing_that_was_synced_is_lost_in_the_first_seeds() {
-    (0..20).for_each(play);
+    for_seeds(0..20, play);
 }
 
-/// Each run plays other seeds. `GOSSIPER_STORE_SEEDS=1000..20000` says which.
+/// Each run plays other seeds.
 #[test]
 #[ignore = ".ci/slow runs it"]
 fn long_run_nothing_that_was_synced_is_ever_lost() {
-    let seeds = env::var("GOSSIPER_STORE_SEEDS").unwrap_or_else(|_| {
-        let first = RandomState::new().hash_one(0) >> 32;
-        format!("{first}..{}", first + 200)
-    });
-    let (first, end) = seeds.split_once("..").expect("a range, such as 0..200");
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
-        println!("to repeat it: GOSSIPER_STORE_SEEDS={seed}..{}", seed + 1);
-        play(seed);
-    }
+    let first = RandomState::new().hash_one(0) >> 32;
+    for_seeds(first..first + 200, play);
 }
 
 /// Opens a store, and returns what it says about damage.

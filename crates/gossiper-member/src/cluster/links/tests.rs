@@ -9,6 +9,7 @@ use super::*;
 use crate::cluster::members::{self, Fingerprint, Identity};
 use crate::log::write::tests::now;
 use crate::model::guard::Guard;
+use crate::model::seeds::for_seeds;
 use crate::model::time::Clock;
 
 struct Cluster {
@@ -333,7 +334,7 @@ fn a_member_that_would_misread_messages_is_refused() {
 #[test]
 fn new_nodes_make_no_bridge_between_foreign_clusters() {
     let secrets = |node: &Links| Vec::from_iter(node.members.settled_secrets());
-    for seed in 0..20 {
+    for_seeds(0..20, |seed| {
         let (mut cluster, mut random) = (Cluster::new(), Random(seed));
         // The first two have messages, and only the first one was founded with the present secret.
         for number in 0..6 {
@@ -357,7 +358,7 @@ fn new_nodes_make_no_bridge_between_foreign_clusters() {
                 assert_eq!(secrets(node), secrets(peer), "seed {seed}");
             }
         }
-    }
+    });
 }
 
 #[test]

@@ -1,5 +1,6 @@
 use super::*;
 use crate::model::random::Random;
+use crate::model::seeds::for_seeds;
 
 fn member(name: &str, number: u64) -> Member {
     let key = Key([name.as_bytes()[0]; 32]);
@@ -275,7 +276,7 @@ fn a_list_stays_consistent_and_announces_each_change_whatever_it_hears() {
         let all = list.status().map(|it| it.member).filter(|it| it.placement.revision > 0);
         BTreeSet::from_iter(all.map(|it| (it.number, it.placement.revision, it.zone().cloned())))
     };
-    for seed in 0..100 {
+    for_seeds(0..100, |seed| {
         let (mut random, mut now) = (Random(hash(seed, 0)), Instant::now());
         let me = zoned("a", 1, "eu");
         let mut list = Members::new(me.clone(), Vec::new(), now);
@@ -324,5 +325,5 @@ fn a_list_stays_consistent_and_announces_each_change_whatever_it_hears() {
                 assert_eq!(list.name_of(number), last.map(|it| &*it.name), "seed {seed}");
             }
         }
-    }
+    });
 }

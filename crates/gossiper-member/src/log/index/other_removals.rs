@@ -80,11 +80,12 @@ mod tests {
 
     use super::*;
     use crate::model::random::Random;
+    use crate::model::seeds::for_seeds;
 
     #[test]
     fn no_message_counts_with_a_larger_room_than_may_have_evicted_it() {
         let id = |sequence| RumorId { origin: NodeId(1), incarnation: 7, sequence };
-        for seed in 0..200 {
+        for_seeds(0..200, |seed| {
             let (mut random, mut marks, mut rooms) =
                 (Random(seed), OtherRemovals::default(), vec![]);
             for sequence in 1..=30 {
@@ -98,6 +99,6 @@ mod tests {
                 assert!(room == smallest || seed % 3 > 0, "seed {seed}, message {sequence}");
             }
             assert!(marks.room_of(id(31)).is_none() && marks.by_room.len() <= ROOMS_MAX);
-        }
+        });
     }
 }

@@ -144,11 +144,12 @@ pub(super) fn partition_point(len: usize, is_before: impl Fn(usize) -> bool) -> 
 mod tests {
     use super::*;
     use crate::model::random::Random;
+    use crate::model::seeds::for_seeds;
 
     #[test]
     fn a_queue_behaves_like_a_deque() {
-        for seed in 0..50 {
-            let (mut random, mut model) = (Random(seed), VecDeque::from_iter(0..seed as u32));
+        for_seeds(0..50, |seed| {
+            let (mut random, mut model) = (Random(seed), VecDeque::from_iter(0..seed as u32 % 50));
             let mut queue = Queue::from_iter(model.clone());
             for next in 100..600 {
                 let number = 1 + random.below(next);
@@ -175,6 +176,6 @@ mod tests {
                 assert!(queue.iter_mut().eq(&mut model));
                 assert_eq!((queue.front(), queue.back()), (model.front(), model.back()));
             }
-        }
+        });
     }
 }

@@ -2,17 +2,12 @@
 //!
 //! A run mixes all features in one topic. Messages arrive in any order, some never, and some first as previews. The
 //! limits are small, segments are compacted, and the node stops, is killed, and loses power. A seed decides everything.
-//!
-//! | variable | meaning |
-//! | --- | --- |
-//! | `GOSSIPER_MODEL_SECONDS` | Tries fresh seeds for so long, instead of the first 200. |
-//! | `GOSSIPER_MODEL_SEED` | Runs only this seed, and prints its steps. |
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::LazyLock;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use std::{env, mem};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use gossiper_core::{NodeId, RumorId};
 
@@ -34,6 +29,7 @@ use crate::model::numbers::Version;
 use crate::model::random::{Random, hash};
 use crate::model::ranges::{digests_of, stream_of};
 use crate::model::retention::{Retention, Retentions};
+use crate::model::seeds::{for_seeds, only_seed};
 use crate::model::time::Now;
 use crate::store::faulty::Faulty;
 
@@ -49,8 +45,6 @@ const SEEDS: u64 = 200;
 /// In this seed, the total limit takes an expired value, whose tombstone then exceeds the limit again.
 const REGRESSIONS: [u64; 1] = [1_798_379_791_785_973];
 const STEPS_MAX: u32 = 300;
-/// The test ends after so many seeds have failed.
-const FAILURES_MAX: usize = 20;
 
 fn wall_ms(time: i64) -> u64 {
     1_800_000_000_000 + time as u64 * 1_000
@@ -589,35 +583,5 @@ fn slow_the_model_finds_each_bug_that_is_put_back() {
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_the_log_agrees_with_the_model() {
-    let number = |name| {
-        let text = env::var(name).ok()?;
-        Some(
-            text.parse::<u64>()
-                .unwrap_or_else(|_| panic!("{name} must be a whole number, not {text:?}")),
-        )
-    };
-    let (only, start) = (number("GOSSIPER_MODEL_SEED"), Instant::now());
-    let seeds: Box<dyn Iterator<Item = u64>> = match (only, number("GOSSIPER_MODEL_SECONDS")) {
-        (Some(seed), _) => Box::new([seed].into_iter()),
-        (None, Some(seconds)) => {
-            let first = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as u64;
-            Box::new((first..).take_while(move |_| start.elapsed().as_secs() < seconds))
-        }
-        (None, None) => Box::new((0..SEEDS).chain(REGRESSIONS)),
-    };
-    let (mut count, mut failed) = (0, Vec::new());
-    for seed in seeds {
-        count += 1;
-        if !passes(seed, only.is_some()) {
-            println!(
-                "to repeat this: GOSSIPER_MODEL_SEED={seed} cargo test -p gossiper-member --lib agrees_with_the_model -- --ignored"
-            );
-            failed.push(seed);
-        }
-        if failed.len() == FAILURES_MAX {
-            break;
-        }
-    }
-    println!("{count} seeds in {} s", start.elapsed().as_secs());
-    assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
+    for_seeds((0..SEEDS).chain(REGRESSIONS), |seed| assert!(passes(seed, only_seed().is_some())));
 }

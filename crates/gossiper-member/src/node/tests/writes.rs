@@ -7,6 +7,7 @@ use super::*;
 use crate::format::meaning::{Draft, Replaced};
 use crate::model::guard::Guard;
 use crate::model::random::Random;
+use crate::model::seeds::for_seeds;
 
 type Answer = oneshot::Receiver<Result<RumorId, Arc<io::Error>>>;
 
@@ -69,7 +70,7 @@ fn a_node_at_its_memory_budget_removes_a_key_whose_value_has_not_arrived() {
 
 #[test]
 fn conditions_hold_as_if_each_write_were_stored_at_once() {
-    for seed in 0..100 {
+    for_seeds(0..100, |seed| {
         let (mut host, mut random) = (Host::new(), Random(seed));
         for _ in 0..10 {
             if random.bits() % 2 == 0 {
@@ -107,7 +108,7 @@ fn conditions_hold_as_if_each_write_were_stored_at_once() {
             }
             assert_eq!(host.value().map(|(id, _)| id), value, "seed {seed}");
         }
-    }
+    });
 }
 
 #[test]

@@ -18,6 +18,7 @@ use crate::format::packet::Packet;
 use crate::format::values::Exchange;
 use crate::log::{Begin, Export};
 use crate::model::random::Random;
+use crate::model::seeds::for_seeds;
 use crate::model::selection::Selection;
 use crate::node::tests::cluster::{Cluster, STEP};
 
@@ -378,7 +379,7 @@ fn a_node_that_can_not_store_is_not_current_and_soon_down_for_its_peers() {
 /// Members that are up dial a node at once, but their connections begin one after another.
 #[test]
 fn a_node_is_current_only_with_the_values_of_all_members_that_connect_at_about_the_same_time() {
-    for seed in 0..20 {
+    for_seeds(0..20, |seed| {
         let (mut random, mut cluster) = (Random(seed), Cluster::new(3));
         [(0, 1), (0, 2)].into_iter().for_each(|(one, other)| cluster.connect(one, other));
         cluster.set(0, "kill", "old");
@@ -394,7 +395,7 @@ fn a_node_is_current_only_with_the_values_of_all_members_that_connect_at_about_t
         cluster.connect(0, 2);
         cluster.run_until(|it| it.status(0).currency == CaughtUp);
         assert_eq!(cluster.get(0, "flags", "kill").unwrap(), "current", "seed {seed}");
-    }
+    });
 }
 
 /// Otherwise, a node whose clock was once ahead would win against all other nodes until that time.

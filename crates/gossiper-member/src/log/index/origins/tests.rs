@@ -1,5 +1,6 @@
 use super::*;
 use crate::model::random::Random;
+use crate::model::seeds::for_seeds;
 
 fn id(origin: u64, incarnation: u64, sequence: u64) -> RumorId {
     RumorId { origin: NodeId(origin), incarnation, sequence }
@@ -48,7 +49,7 @@ fn random_messages(random: &mut Random) -> Vec<(Position, RumorId)> {
 
 #[test]
 fn a_cut_leaves_the_same_as_removing_each_message() {
-    for seed in 1..=200 {
+    for_seeds(1..=200, |seed| {
         let mut random = Random(seed);
         let messages = random_messages(&mut random);
         let [mut cut, mut walked] = [(); 2].map(|()| Origins::default());
@@ -67,7 +68,7 @@ fn a_cut_leaves_the_same_as_removing_each_message() {
 
         later.iter().for_each(|&(position, id)| cut.remove(position, id));
         assert!(cut.live.is_none(), "seed {seed}");
-    }
+    });
 }
 
 #[test]

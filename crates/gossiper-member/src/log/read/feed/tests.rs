@@ -12,6 +12,7 @@ use crate::log::{Begin, Cursor, EndReason, Known, Step, Stored, Watch, Yield};
 use crate::model::guard::Guard;
 use crate::model::random::Random;
 use crate::model::retention::Retention;
+use crate::model::seeds::for_seeds;
 use crate::model::selection::Selection;
 
 mod generated;
@@ -191,7 +192,7 @@ fn the_first_values_take_no_step_for_tombstones_or_replaced_values() {
 
 #[test]
 fn a_slow_watcher_that_reconnects_at_random_ends_with_the_nodes_values_and_never_goes_back() {
-    for seed in 0..30 {
+    for_seeds(0..30, |seed| {
         let (mut random, pattern) = (Random(seed), ["t", "*"][seed as usize / 2 % 2]);
         let mut log = Fixture::new(Retention {
             count: [2, 1_000][seed as usize % 2],
@@ -235,7 +236,7 @@ fn a_slow_watcher_that_reconnects_at_random_ends_with_the_nodes_values_and_never
             Some((key, payload.parse::<u32>().unwrap()))
         });
         assert_eq!(seen, BTreeMap::from_iter(values), "seed {seed}");
-    }
+    });
 }
 
 /// The keys of all events that are ready. A `+` joins those that take effect together.

@@ -13,6 +13,7 @@ use crate::model::numbers::Version;
 use crate::model::random::Random;
 use crate::model::ranges::digests_of;
 use crate::model::retention::{Retention, Retentions};
+use crate::model::seeds::for_seeds;
 use crate::model::time::Now;
 use crate::store::Store;
 use crate::store::faulty::Faulty;
@@ -350,7 +351,7 @@ fn a_start_reads_few_evicted_entries_although_they_waste_little_of_the_disk() {
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_any_mix_of_writes_stays_within_the_room_and_no_start_evicts() {
-    for seed in 0..30 {
+    for_seeds(0..30, |seed| {
         let (mut node, mut random, mut forever) = (Node::new(Some(ROOM)), Random(seed), 0);
         for _ in 0..60 {
             let (topic, kind) = (format!("t{}", random.below(5)), random.below(6));
@@ -380,5 +381,5 @@ fn slow_any_mix_of_writes_stays_within_the_room_and_no_start_evicts() {
         node.crash(Some(ROOM >> random.below(4)));
         (0..3).for_each(|_| node.tick());
         assert_eq!(counts(&node), before, "seed {seed}: {load:?}, then {:?}", node.load());
-    }
+    });
 }

@@ -6,6 +6,7 @@ use super::*;
 use crate::format::meaning::{MEANINGS, Meaning};
 use crate::model::guard::{Guard, finish};
 use crate::model::numbers::Version;
+use crate::model::seeds::for_seeds;
 
 /// The size of the room and of the total limit.
 const SPACE: u64 = 400_000;
@@ -172,7 +173,7 @@ fn a_key_that_has_just_changed_keeps_its_previous_value() {
 #[test]
 fn any_mix_of_topics_keeps_its_newest_messages_and_shares_the_rest() {
     const TOTAL: u64 = 50_000;
-    for seed in 0..20 {
+    for_seeds(0..20, |seed| {
         let mut random = Random(seed);
         let retentions = Retentions { total: Some(TOTAL), ..Retentions::default() };
         let mut node = Node::new(Space::Total);
@@ -212,7 +213,7 @@ fn any_mix_of_topics_keeps_its_newest_messages_and_shares_the_rest() {
             assert!(log.bytes() <= TOTAL && (least.is_none() || log.bytes() + 300 > TOTAL));
             kept.retain(|it| log.has(it.0));
         }
-    }
+    });
 }
 
 #[test]

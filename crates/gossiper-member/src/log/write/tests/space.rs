@@ -4,6 +4,7 @@ use super::*;
 use crate::format::meaning::{MEANINGS, Meaning};
 use crate::model::guard::{Guard, finish};
 use crate::model::numbers::Version;
+use crate::model::seeds::for_seeds;
 
 fn limited(total: u64) -> Retentions {
     Retentions { total: Some(total), ..Retentions::default() }
@@ -51,7 +52,7 @@ fn the_total_limit_takes_only_the_oldest_of_many_small_topics() {
 
 #[test]
 fn the_total_limit_frees_less_than_one_message_more_than_it_must() {
-    for seed in 0..50 {
+    for_seeds(0..50, |seed| {
         let mut random = Random(seed);
         let (total, topics) = (u64::from(random.below(100_000)), 1 + random.below(300));
         let mut writer = Writer::in_memory(limited(total), 1, now());
@@ -75,7 +76,7 @@ fn the_total_limit_frees_less_than_one_message_more_than_it_must() {
             assert!(kept <= most && most < kept + 450, "seed {seed}: {kept} of {most} bytes");
             assert_eq!(writer.log().pinned(), pinned);
         }
-    }
+    });
 }
 
 #[test]

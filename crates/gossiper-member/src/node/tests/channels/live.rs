@@ -9,6 +9,7 @@ use crate::format::attribution::Attribution;
 use crate::log::write::commit::Task;
 use crate::log::write::missed::Missed;
 use crate::model::random::Random;
+use crate::model::seeds::for_seeds;
 
 /// Returns a pair that isn't connected, and whose second node has just started. It lacks 1 MB of history.
 fn behind(ahead_s: i64) -> Cluster {
@@ -287,7 +288,7 @@ fn messages_that_are_skipped_and_later_given_up_cause_one_notice_and_count_once(
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_no_mix_of_faults_leaves_a_gap_without_a_notice() {
-    for seed in 0..30 {
+    for_seeds(0..30, |seed| {
         let (mut random, mut cluster) = (Random(seed), Cluster::new(3));
         let mut draw = |count: u32| (random.bits() % count) as usize;
         // The subscriber's node may have a longer lifetime than the publishers. It learns theirs from any of their messages.
@@ -359,5 +360,5 @@ fn slow_no_mix_of_faults_leaves_a_gap_without_a_notice() {
             iter::zip(next, said).all(|(next, said)| next.is_none_or(|it| it == said)),
             "seed {seed}"
         );
-    }
+    });
 }

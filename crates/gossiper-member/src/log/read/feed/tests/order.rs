@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::log::Found;
 use crate::model::guard::Guard;
+use crate::model::seeds::for_seeds;
 
 fn in_any_order(log: &Fixture, pattern: &str, known: Known, prefix: &str) -> Cursor {
     let watch = Watch { known, prefix: prefix.into(), takes_any_order: true, ..Watch::default() };
@@ -59,7 +60,7 @@ fn a_prefix_with_most_keys_is_read_in_one_pass_unless_the_watcher_needs_it_sorte
 /// The prefix has most keys of one topic, and few of the other one. Keys change between any two events.
 #[test]
 fn a_watcher_that_takes_any_order_gets_each_value_once_and_ends_with_the_nodes_values() {
-    for seed in 0..20 {
+    for_seeds(0..20, |seed| {
         let (mut log, mut random) = (Fixture::new(Retention::default()), Random(seed));
         let (mut model, mut seen, mut cursor) = (BTreeMap::new(), BTreeMap::new(), None);
         for version in 1..=100 {
@@ -93,5 +94,5 @@ fn a_watcher_that_takes_any_order_gets_each_value_once_and_ends_with_the_nodes_v
         }
         let values = model.into_iter().filter_map(|(key, version)| Some((key, version?)));
         assert_eq!(seen, BTreeMap::from_iter(values), "seed {seed}");
-    }
+    });
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::*;
 use crate::log::digest_of;
 use crate::model::guard::Guard;
+use crate::model::seeds::{for_seeds, only_seed};
 use crate::model::sleep::Sleep;
 
 fn open(log: &Fixture, pattern: &str, watch: Watch) -> Cursor {
@@ -79,7 +80,7 @@ fn apply(log: &mut Fixture, seed: u64, number: u64, may_clear: bool) {
 #[test]
 fn a_resumed_view_equals_a_fresh_one_and_falls_back_only_for_a_reason() {
     let mut fallbacks = 0;
-    for seed in 0..48 {
+    for_seeds(0..48, |seed| {
         let [is_rough, skips_renewals, has_prefix, is_pattern] =
             [1, 2, 4, 8].map(|bit| seed & bit > 0);
         let pattern = if is_pattern { "*" } else { "t" };
@@ -132,8 +133,8 @@ fn a_resumed_view_equals_a_fresh_one_and_falls_back_only_for_a_reason() {
             }
             last = Some((at, cursor.bookmark()));
         }
-    }
-    assert!(fallbacks > 0);
+    });
+    assert!(fallbacks > 0 || only_seed().is_some());
 }
 
 #[test]

@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 
 use super::*;
 use crate::model::random::Random;
+use crate::model::seeds::for_seeds;
 
 #[test]
 fn a_backlog_holds_up_only_those_who_must_wait_and_wakes_them() {
-    for seed in 0..10 {
+    for_seeds(0..10, |seed| {
         let (mut random, disk, sent) = (Random(seed), disk(), Arc::new(Mutex::new(Vec::new())));
         let (writer, sends) = (open_with(&disk, Retentions::default()).0, sent.clone());
         let send = move |_, packet: u64| sends.lock().unwrap().push(packet);
@@ -60,5 +61,5 @@ fn a_backlog_holds_up_only_those_who_must_wait_and_wakes_them() {
             let refusal = backlog.refusal(&Record::new("t", TIME_MS, b""), now().at);
             assert_eq!(refusal.is_some(), has_failed);
         }
-    }
+    });
 }

@@ -6,6 +6,7 @@ use crate::log::write::previews;
 use crate::log::write::tests::FILE_BYTES;
 use crate::model::numbers::Version;
 use crate::model::random::Random;
+use crate::model::seeds::for_seeds;
 
 const SEGMENT: usize = FILE_BYTES as usize;
 const VOLUME: usize = 100 * SEGMENT;
@@ -82,7 +83,7 @@ impl Machine {
 
 #[test]
 fn files_that_outgrow_the_log_cost_no_message_even_across_restarts() {
-    for seed in 0..12 {
+    for_seeds(0..12, |seed| {
         let mut random = Random(seed);
         let mut machine = Machine::with_history(100 + random.below(100) as usize);
         machine.compete(400, (20_000 + random.below(9_000) as usize) << random.below(10));
@@ -94,7 +95,7 @@ fn files_that_outgrow_the_log_cost_no_message_even_across_restarts() {
         machine.disk.state().room = VOLUME;
         assert_eq!(machine.compete(3, 0), 2, "seed {seed}: it recovers at the next tick");
         assert_eq!(count(&machine.disk.copy()) as u64, machine.sequence, "seed {seed}");
-    }
+    });
 }
 
 #[test]
