@@ -217,6 +217,7 @@ impl Node {
     fn set_connection(&mut self, peer: NodeId, connection: Connection) {
         self.cx.peers.set(peer, connection, self.cx.now.at);
         self.admission.on_connection(peer, connection);
+        self.parting.forget(peer);
         self.frames.forget_request(peer);
     }
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::vec::Drain;
 
-use gossiper_core::{self as core, Config, Outbox, Topology};
+use gossiper_core::{self as core, Config, NodeId, Outbox, Topology};
 
 use self::admission::Admission;
 use self::ask::audit::Audits;
@@ -190,7 +190,7 @@ impl Node {
             catch_ups: CatchUps::default(),
             censuses: Censuses::default(),
             lags: Lags::default(),
-            parting: Parting::default(),
+            parting: Parting::new(&cx),
             reach: Reach::default(),
             recall: Recall::new(&cx, past.missed_at),
             relay: Relay::default(),
@@ -272,19 +272,18 @@ impl Node {
         batch
     }
 
-    /// Begins to ask peers whether they have this node's own messages. A host without a disk calls this after the
-    /// application's last write, and goes on passing inputs while the node [waits](Self::awaits_peers).
+    /// Begins to ask peers whether they have this node's own messages. A host calls this after the application's
+    /// last write, and goes on passing inputs while any peer is [unserved](Self::unserved_peers).
     pub fn begin_parting(&mut self, now: Instant) {
         self.cx.now.at = now;
         self.publish_due(now + VERSION_STEP);
         self.parting.begin(&self.cx);
     }
 
-    /// Whether the node is [parting](Self::begin_parting), and peers have yet to confirm its messages. Without a
-    /// connection, that stays so, and the host decides how long a peer may take to connect.
+    /// The connected peers that have yet to confirm this node's own messages.
     #[must_use]
-    pub fn awaits_peers(&self) -> bool {
-        self.parting.is_waiting(&self.cx)
+    pub fn unserved_peers(&self) -> Vec<NodeId> {
+        self.parting.unserved(&self.cx)
     }
 
     /// At most this many messages that the node has published since its start are at no peer.

@@ -1,16 +1,16 @@
-//! Whether peers have this node's own messages, so that a node without a disk can stop without losing any.
+//! Whether peers have this node's own messages, so that a clean stop leaves none behind.
 //!
 //! A peer confirms messages with a digest that lists them, or with a summary that equals this node's. Peers of all versions
 //! send both in the course of anti-entropy, so a running node asks nothing. Only a node that is about to stop asks
 //! for digests. Each digest also makes the core send the peer what it lacks.
 //!
-//! This is much weaker than a [hand-over](crate::node::HandOver). It covers only the messages of this run of this node,
+//! This is much weaker than a [hand-over](crate::node::HandOver). It covers only the messages that this node has published,
 //! and doesn't ask how durably a peer keeps them.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use gossiper_core::{Frame, NodeId, RumorId, Summary};
+use gossiper_core::{Frame, NodeId, RumorId, StreamDigest, Summary};
 
 use super::request_digest;
 use crate::format::packet::Packet;
@@ -25,7 +25,16 @@ const ASKS_EVERY: Duration = Duration::from_millis(100);
 pub(in crate::node) struct Parting {
     /// In each stream of this run, the messages from the first one on that no peer has confirmed. No span is empty.
     unconfirmed: Vec<Span>,
-    wait: Option<Wait>,
+    /// The messages that each connected peer must have, oldest first: all of this run, and the earlier streams of which
+    /// the node still has any.
+    owed: Vec<Span>,
+    /// The peers that have confirmed all of those on their present connection.
+    ///
+    /// A stop waits for every connected peer, and not only for the first one. The core pushes nothing to a peer that it
+    /// suspects, and jobs that run side by side could stop as soon as another job has their messages.
+    served: BTreeSet<NodeId>,
+    /// When a stopping node asks the other peers next.
+    asks_at: Option<Instant>,
 }
 
 /// Consecutive messages of one of this node's streams.
@@ -36,29 +45,34 @@ struct Span {
     last: u64,
 }
 
-/// The wait of a stopping node.
-///
-/// It lasts until every connected peer has confirmed, and not only the first one. Jobs that run side by side connect to
-/// each other, and could otherwise stop as soon as another job has their messages.
-struct Wait {
-    /// The messages that were unconfirmed when the wait began.
-    owed: Vec<Span>,
-    /// The peers that have confirmed all of those.
-    served: BTreeSet<NodeId>,
-    asks_at: Instant,
-}
-
 impl Parting {
+    pub(in crate::node) fn new(cx: &Context) -> Self {
+        let own = cx.core.held().into_iter().filter(|it| it.origin == cx.me);
+        let spans = own.filter(|it| cx.core.offers_any(it)).flat_map(|stream| {
+            let span = |(first, last)| Span { incarnation: stream.incarnation, first, last };
+            Vec::from_iter(stream.ranges().map(span))
+        });
+        Self { owed: spans.collect(), ..Self::default() }
+    }
+
     pub(in crate::node) fn on_published(&mut self, id: RumorId) {
         let RumorId { incarnation, sequence, .. } = id;
-        match self.unconfirmed.last_mut().filter(|span| span.incarnation == incarnation) {
-            Some(span) => span.last = sequence,
-            None => self.unconfirmed.push(Span { incarnation, first: sequence, last: sequence }),
+        for spans in [&mut self.unconfirmed, &mut self.owed] {
+            match spans.last_mut().filter(|span| span.incarnation == incarnation) {
+                Some(span) => span.last = sequence,
+                None => spans.push(Span { incarnation, first: sequence, last: sequence }),
+            }
         }
+        self.served.clear();
+    }
+
+    /// The connection to a peer has changed. The peer may have lost its power or its folder meanwhile.
+    pub(in crate::node) fn forget(&mut self, peer: NodeId) {
+        self.served.remove(&peer);
     }
 
     pub(in crate::node) fn on_frame(&mut self, cx: &mut Context, from: NodeId, frame: &Frame) {
-        if self.unconfirmed.is_empty() && self.wait.is_none() {
+        if self.unconfirmed.is_empty() && (self.owed.is_empty() || self.served.contains(&from)) {
             return;
         }
         let has_everything = frame.summary == summary(cx);
@@ -66,10 +80,10 @@ impl Parting {
             true => None,
             false => first_unlisted(frame, cx.me, span),
         };
-        if let Some(wait) = &mut self.wait
-            && wait.owed.iter().all(|span| first_lacking(span).is_none())
-        {
-            wait.served.insert(from);
+        // Digests leave out retired streams, and only a stream without messages can retire.
+        let is_served = |span: &Span| first_lacking(span).is_none() || !span.is_offered(cx);
+        if (has_everything || frame.streams.is_some()) && self.owed.iter().all(is_served) {
+            self.served.insert(from);
         }
         self.unconfirmed
             .retain_mut(|span| first_lacking(span).map(|first| span.first = first).is_some());
@@ -80,27 +94,25 @@ impl Parting {
         self.unconfirmed.iter().map(|span| span.last - span.first + 1).sum()
     }
 
-    /// Begins to ask peers, unless all messages are confirmed.
-    pub(in crate::node) fn begin(&mut self, cx: &Context) {
-        if !self.unconfirmed.is_empty() {
-            let owed = self.unconfirmed.clone();
-            self.wait = Some(Wait { owed, served: BTreeSet::new(), asks_at: cx.now.at });
-        }
+    /// The connected peers that may lack messages of this node.
+    pub(in crate::node) fn unserved(&self, cx: &Context) -> Vec<NodeId> {
+        let connected = cx.peers.connected().map(|(peer, _)| peer);
+        connected.filter(|peer| !self.owed.is_empty() && !self.served.contains(peer)).collect()
     }
 
-    pub(in crate::node) fn is_waiting(&self, cx: &Context) -> bool {
-        let Some(wait) = &self.wait else { return false };
-        !self.unconfirmed.is_empty() || !wait.unserved(cx).is_empty()
+    /// Begins to ask the peers that haven't confirmed.
+    pub(in crate::node) fn begin(&mut self, cx: &Context) {
+        self.asks_at = Some(cx.now.at);
     }
 
     pub(in crate::node) fn next_wakeup(&self) -> Option<Instant> {
-        self.wait.as_ref().map(|wait| wait.asks_at)
+        self.asks_at
     }
 
     pub(in crate::node) fn wake_up(&mut self, cx: &mut Context) {
-        if let Some(wait) = self.wait.as_mut().filter(|wait| wait.asks_at <= cx.now.at) {
-            wait.asks_at = cx.now.at + ASKS_EVERY;
-            wait.unserved(cx).into_iter().for_each(|peer| request_digest(cx, peer));
+        if self.asks_at.is_some_and(|at| at <= cx.now.at) {
+            self.asks_at = Some(cx.now.at + ASKS_EVERY);
+            self.unserved(cx).into_iter().for_each(|peer| request_digest(cx, peer));
         }
     }
 
@@ -112,10 +124,12 @@ impl Parting {
     }
 }
 
-impl Wait {
-    fn unserved(&self, cx: &Context) -> Vec<NodeId> {
-        let connected = cx.peers.connected().map(|(peer, _)| peer);
-        connected.filter(|peer| !self.served.contains(peer)).collect()
+impl Span {
+    /// Whether the node could still send a peer any of these messages.
+    fn is_offered(&self, cx: &Context) -> bool {
+        let Self { incarnation, first, last } = *self;
+        let beyond = vec![(first, last)];
+        cx.core.offers_any(&StreamDigest { origin: cx.me, incarnation, upto: 0, beyond })
     }
 }
 

@@ -28,7 +28,7 @@ fn begin_parting(cluster: &mut Cluster, at: usize) {
 /// How many messages are unconfirmed, and whether the node waits.
 fn state(cluster: &Cluster, at: usize) -> (u64, bool) {
     let node = &cluster.hosts[at].node;
-    (node.unconfirmed(), node.awaits_peers())
+    (node.unconfirmed(), node.unconfirmed() > 0 || !node.unserved_peers().is_empty())
 }
 
 #[test]
@@ -143,5 +143,47 @@ fn a_node_stops_once_all_its_peers_have_its_messages_whatever_is_lost() {
         assert_eq!(state(&cluster, 0).0, 0);
         assert!(only_here(&cluster).is_empty());
         assert!((1..size).all(|at| cluster.ids(at).is_superset(&owed)));
+    });
+}
+
+/// The rule: when a stopping node has ended its wait, each connected peer has all of that node's messages.
+#[test]
+fn a_stop_without_a_problem_leaves_no_connected_peer_behind() {
+    for_cases(24, |random| {
+        let size = 2 + random.index(3);
+        let (mut cluster, mut luck) = (Cluster::new(size), Random(random.bits().into()));
+        cluster.connect_all(0..size);
+        cluster.run_for(3 * SECOND);
+        let loses_one_in = random.pick(&[0, 2, 5]);
+        cluster.loses =
+            Box::new(move |it| matches!(it, Packet::Frame { .. }) && luck.chance(loses_one_in));
+        for _ in 0..1 + random.below(6) {
+            let (at, peer) = (random.index(size), 1 + random.index(size - 1));
+            match random.below(6) {
+                // The peer is silent for a while, and its next connection replaces this one.
+                0 | 1 => cluster.cut(0, peer),
+                2 => {
+                    cluster.crash(at);
+                    (0..size).filter(|&it| it != at).for_each(|it| cluster.connect(at, it));
+                }
+                _ => {}
+            }
+            publish(&mut cluster, 0, random.pick(&[0, 1, 30]));
+            publish(&mut cluster, at, random.index(2));
+            cluster.run_for(STEP * random.pick(&[0, 3, 150, 500]));
+            if !cluster.neighbors(0).contains(&peer) {
+                cluster.disconnect(0, peer);
+                cluster.connect(0, peer);
+            }
+        }
+        cluster.loses = Box::new(|_| false);
+        begin_parting(&mut cluster, 0);
+        let time = cluster.run_until(|it| !state(it, 0).1);
+        assert!(time < 2 * SECOND, "a host would have stopped waiting after {time:?}");
+        let mut own = cluster.ids(0);
+        own.retain(|id| id.origin == cluster.number(0));
+        for peer in 1..size {
+            assert!(cluster.ids(peer).is_superset(&own), "node {peer} lacks messages");
+        }
     });
 }
