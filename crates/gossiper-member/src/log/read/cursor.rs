@@ -230,13 +230,20 @@ impl Cursor {
         if bookmarks.iter().all(|it| self.knows(it)) {
             return;
         }
-        // The log must know all streams between its own last message of a publisher and a covered one.
-        // Otherwise it can't tell whether the publisher was restored, and has left unread messages behind.
         let checked = named(bookmarks.iter().filter(|it| self.knows(it)));
         let doubted = named(bookmarks.iter().filter(|it| self.has_doubted(it)));
+        let unchecked = self.view.covered.ids().iter().copied().filter(|&id| !checked.covers(id));
+        self.check_streams(unchecked.collect(), &doubted, newest);
+    }
+
+    /// Opens a doubt for each of these ids that the log can't interpret yet, or that it has `doubted` before.
+    ///
+    /// The log must know all streams between its own last message of a publisher and a covered one. Otherwise it can't tell
+    /// whether the publisher was restored, and has left unread messages behind.
+    fn check_streams(&mut self, ids: Vec<RumorId>, doubted: &Progress, newest: Position) {
         let shown = self.log.frontier(&self.view.selection, newest);
         let mut sources = self.log.sources();
-        for &id in self.view.covered.ids().iter().filter(|&&id| !checked.covers(id)) {
+        for id in ids {
             let shown = shown.last_of(id.origin);
             if sources.lineage.trace(shown, id) != Descent::Known || doubted.covers(id) {
                 self.doubt.add(id, shown);
@@ -270,20 +277,34 @@ impl Cursor {
     /// Moves past a bookmark. Returns whether the subscriber is further than before, or `None` if the log
     /// can't use the bookmark.
     pub(super) fn acknowledge(&mut self, upto: &Bookmark) -> Option<bool> {
-        self.log.seek(&self.view, &mut self.after);
+        self.pass_read_messages();
         let (after, covered) = (self.after, self.view.covered.clone());
         if !self.skip(upto) {
             return None;
         }
         if self.has_doubted(upto) {
             named([upto]).ids().iter().for_each(|&id| self.doubt.add(id, None));
+        } else if !self.knows(upto) {
+            let new = self.view.covered.ids().iter().copied().filter(|&id| !covered.covers(id));
+            self.check_streams(new.collect(), &Progress::default(), self.log.end().1);
         }
         let is_checked = self.knows(upto) && self.doubt.dismiss(&named([upto]));
         let has_moved =
             self.after > after || self.view.covered != covered || self.has_ready() || is_checked;
-        self.log.seek(&self.view, &mut self.after);
+        self.pass_read_messages();
         self.epochs = self.log.end().0;
         Some(has_moved)
+    }
+
+    /// Moves past the next messages that were read elsewhere, unless that could also pass a removed message without its
+    /// notice. See [`Forewarning`].
+    fn pass_read_messages(&mut self) {
+        let mut after = self.after;
+        self.log.seek(&self.view, &mut after);
+        // This look comes last, because the log can remove messages during the seek.
+        if after > self.after && self.log.last_notice_of_removed(&self.view, after).is_none() {
+            self.after = after;
+        }
     }
 
     /// Says what the host must do next.

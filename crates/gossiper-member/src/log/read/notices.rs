@@ -154,8 +154,9 @@ impl Forewarning {
 
 impl Log {
     /// The subscriber's last notice about removed messages, if it comes after a position.
-    fn last_notice_of_removed(&self, view: &View, after: Position) -> Option<Position> {
-        let (mut last, mut next) = (None, Some(after));
+    pub(super) fn last_notice_of_removed(&self, view: &View, after: Position) -> Option<Position> {
+        let (mut last, mut next) =
+            (None, Some(after).filter(|&it| it < self.lock().topics.discards.last));
         while let Some(from) = next.take() {
             self.let_others_in();
             let (sources, index) = (self.sources(), self.lock());

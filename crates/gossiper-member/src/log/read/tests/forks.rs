@@ -60,3 +60,17 @@ fn news_of_a_fork_wakes_a_subscriber_of_a_quiet_topic() {
     assert!(!sleep.lasts());
     assert_eq!(take(log, &mut cursor, 9), [None]);
 }
+
+#[test]
+fn an_acknowledgement_of_an_unknown_stream_passes_forgotten_messages_only_with_a_notice() {
+    for remembered in [2, 4] {
+        let ((previous, bookmark), writer) = (restore(remembered), with_old(4, 2, keeping(9)));
+        let log = writer.log();
+        let mut reader = cursor(log, "t", Begin::Start);
+        assert_eq!(reader.acknowledge(&bookmark), Some(true));
+        let stored = reader.bookmark_in_full();
+        learn_stream(log, NEW.incarnation, previous);
+        let (items, _) = read(log, "t", Some(&stored), 9);
+        assert_eq!(items.contains(&None), remembered < 4, "{remembered}");
+    }
+}

@@ -40,6 +40,8 @@ mod subscribers;
 const NODES: u32 = 3;
 const SUBSCRIBERS: u32 = 4;
 const STEPS: u32 = 250;
+/// In these seeds, an acknowledgement has passed an unread message, or has accepted a stream that its node didn't know.
+const REGRESSIONS: [u64; 6] = [136, 156, 502, 574, 742, 815];
 
 /// The features of one run.
 #[derive(Debug)]
@@ -357,7 +359,7 @@ fn subscribers_get_each_message_or_a_notice_wherever_they_resume() {
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_subscribers_get_each_message_or_a_notice_wherever_they_resume() {
-    for_seeds(4..50, play);
+    for_seeds((4..50).chain(REGRESSIONS), play);
 }
 
 /// The notes have room for the last discarded ids of only so many topics.
