@@ -21,6 +21,7 @@ use gossiper_core::{NodeId, RumorId};
 
 use self::broad::{Broad, BroadNotices, Scope};
 use self::gaps::Gaps;
+use super::origins::Mark;
 use crate::format::attribution::{Crowd, TopicLosses};
 use crate::format::topic_filter::TopicFilter;
 use crate::model::numbers::Position;
@@ -46,6 +47,14 @@ pub(crate) struct Loss {
     pub(crate) awaited: Progress,
     /// Covers those of an unknown topic that are given up for good.
     pub(crate) unattributed: Progress,
+}
+
+impl Loss {
+    /// Covers the messages whose notices last.
+    pub(crate) fn lasting(&self) -> Progress {
+        let all = self.topics.named.values().chain([&self.topics.crowd.lost, &self.unattributed]);
+        all.flat_map(Progress::ids).copied().collect()
+    }
 }
 
 /// The positions of the last few notices, in rising order. No message has these positions.
@@ -134,6 +143,9 @@ pub(crate) struct Losses {
     unstored: BTreeSet<Arc<str>>,
     /// How many [announced](Self::announce) losses the writer has yet to add.
     announced: u64,
+    /// See [`settled`](Self::settled).
+    settled: BTreeMap<NodeId, Mark>,
+    settled_revision: u64,
 }
 
 impl Losses {
@@ -191,6 +203,30 @@ impl Losses {
         self.unshown.push((position, Concerned { is_everyone, crowd, topics }));
         self.latest.add(position, self.shown);
         self.place(position, loss);
+    }
+
+    /// Covers the messages that the lasting notices name.
+    pub(crate) fn noticed(&self) -> Progress {
+        let lasting = self.broad.all().iter().filter(|it| it.scope != Scope::Awaited);
+        let all = self.topics.values().map(|it| &it.lost).chain(lasting.flat_map(|it| &it.lost));
+        all.flat_map(Progress::ids).copied().collect()
+    }
+
+    /// For each publisher that a notice names: by the mark's position, the log has shown or reported all of that publisher's
+    /// messages up to the mark's id, and none of them can still come. A start finds these marks again, at the end of the log.
+    pub(crate) fn settled(&self) -> &BTreeMap<NodeId, Mark> {
+        &self.settled
+    }
+
+    /// A number that rises with each new [settled](Self::settled) mark.
+    pub(crate) fn settled_revision(&self) -> u64 {
+        self.settled_revision
+    }
+
+    pub(crate) fn settle(&mut self, mark: Mark) {
+        let known = self.settled.entry(mark.id.origin).or_insert(mark);
+        *known = known.join(mark);
+        self.settled_revision += 1;
     }
 
     /// Whether a notice waits for this message.

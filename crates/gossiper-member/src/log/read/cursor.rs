@@ -12,6 +12,7 @@ use super::doubt::{self, Doubt};
 use super::feed::{Feed, Known, Watch};
 use super::frontier::Frontier;
 use super::notices::Forewarning;
+use super::passed_losses::PassedLosses;
 use super::scan::{Look, READ_BYTES, View, Wants};
 use crate::format::bookmark::{Bookmark, Read};
 use crate::format::epochs::Epochs;
@@ -134,6 +135,8 @@ pub struct Cursor {
     ///
     /// Invariant: it names no message beyond the cursor's [position](Self::position). A watcher doesn't use it.
     passed: Progress,
+    /// A watcher doesn't use these either. It gets no notices, so it must still get the lost changes from another node.
+    losses: PassedLosses,
 }
 
 /// The log's frontier at some position, and the messages that were yielded since.
@@ -169,6 +172,7 @@ impl Cursor {
             forewarning: Forewarning::default(),
             short_lived: Progress::default(),
             passed: Progress::default(),
+            losses: PassedLosses::default(),
         };
         match begin {
             Begin::Start => {}
@@ -263,10 +267,11 @@ impl Cursor {
         let covered = if is_known && !read.is_ahead {
             // The position says it all, except for ids of removed messages that the log has forgotten.
             let frontier = self.log.frontier(selection, bookmark.position);
-            let (passed, ahead): (Vec<_>, Vec<_>) =
+            let (passed, ahead): (Vec<RumorId>, Vec<_>) =
                 read.named.iter().partition(|&&id| frontier.covers(id));
             self.passed.merge(&Progress::from_iter(passed));
-            Progress::from_iter(ahead)
+            let lost = self.losses.at(&self.log, selection, self.after, false);
+            ahead.into_iter().filter(|&id| !lost.covers(id)).collect()
         } else {
             self.log.resolve(selection, read)
         };
@@ -439,7 +444,7 @@ impl Cursor {
     /// extrapolates from that many.
     pub fn behind(&self, effort: usize) -> usize {
         let mut after = self.after;
-        let has_more = self.log.seek(&self.view, &mut after);
+        let has_more = self.log.seek(&self.view, &mut after).is_some();
         let mut count = if has_more { self.log.count_after(&self.view, after, effort) } else { 0 };
         // Another node can have the publishers in another order, so messages that were read there can be among these.
         if (1..=effort).contains(&count) && !self.view.covered.is_empty() {
@@ -516,6 +521,13 @@ impl Cursor {
         let mut frontier = Cow::Borrowed(&cached.frontier);
         for &id in self.short_lived.ids() {
             frontier.to_mut().add(Mark { position: Position::START, id }, false);
+        }
+        // A sum matches only at a message that the other log has, so a bookmark with sums leaves out the lost ones.
+        if self.feed.is_none() && frontier.fits_names() {
+            let has_next = !self.ready.is_empty();
+            for &id in self.losses.at(&self.log, &self.view.selection, position, has_next).ids() {
+                frontier.to_mut().add(Mark { position: Position::START, id }, false);
+            }
         }
         for gap in self.log.lock().losses.gaps.all() {
             if gap.closed_at.is_none_or(|end| position < end) {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use gossiper_core::{NodeId, RumorId};
 
 use super::window::{Named, merged};
-use crate::format::bookmark::{GROUPS, Read, group, summand};
+use crate::format::bookmark::{GROUPS, NAMED_MAX, Read, group, summand};
 use crate::log::Log;
 use crate::log::index::Index;
 use crate::log::index::origins::Mark;
@@ -55,6 +55,11 @@ impl Frontier {
 
     pub(super) fn progress(&self) -> Progress {
         self.lasts.values().map(|last| last.id).collect()
+    }
+
+    /// Whether a bookmark can name all publishers whose messages are still there.
+    pub(super) fn fits_names(&self) -> bool {
+        self.lasts.values().filter(|last| last.is_kept).nth(NAMED_MAX).is_none()
     }
 
     pub(super) fn add(&mut self, mark: Mark, is_kept: bool) {

@@ -11,6 +11,7 @@ pub(super) mod history;
 pub(super) mod holdings;
 mod lag;
 mod notices;
+mod passed_losses;
 pub(super) mod readers;
 pub(super) mod scan;
 pub(super) mod values;

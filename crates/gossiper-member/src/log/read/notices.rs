@@ -12,8 +12,13 @@
 //! A topic keeps only the last positions that it has removed. Its values, and messages of other topics, can lie before
 //! those positions. A bookmark that covers such a message also covers the removed messages in front of it. So a subscriber
 //! gets that notice in advance: see [`Forewarning`].
+//!
+//! Two rules connect notices with progress. Progress passes an unread message only together with a notice. And a bookmark
+//! covers the ids in the notices that it has passed: see [`passed_losses`](super::passed_losses).
 
 use std::ops::Bound::{Included, Unbounded};
+
+use gossiper_core::RumorId;
 
 use super::elsewhere::ReadElsewhere;
 use super::scan::View;
@@ -21,11 +26,16 @@ use super::window::{Named, Window};
 use crate::log::Log;
 use crate::log::index::Index;
 use crate::log::index::losses::TopicLoss;
-use crate::log::index::losses::broad::Scope;
+use crate::log::index::losses::broad::{Broad, Scope};
+use crate::log::index::origins::Mark;
 use crate::log::index::outline::BLOCK_POSITIONS;
 use crate::log::index::topic::Topic;
 use crate::model::numbers::Position;
+use crate::model::progress::Progress;
 use crate::model::selection::{Selection, Stem};
+
+/// A bookmark looks at the losses of so many topics. Beyond that, it names the losses of all topics.
+const LOSSES_MAX: usize = BLOCK_POSITIONS as usize;
 
 /// The positions of a subscriber's notices after `after` and within a window, in no order.
 pub(super) fn notices(
@@ -42,24 +52,16 @@ pub(super) fn notices(
     let shown = index.losses.shown();
     if shown > after {
         let mut missed: Vec<Position> = Vec::new();
-        for loss in selected_losses(index, selection) {
+        for loss in candidate_losses(index, selection).flatten() {
             let positions = loss.notices.positions();
             if positions.last() > Some(&after) && !elsewhere.covers_loss(&loss.lost) {
                 missed.extend(positions);
             }
         }
-        let all_removed = window.topics.iter().map(|(_, topic)| topic.lasting_notice()).min();
-        let retired = all_removed.filter(|_| window.end.is_none()).unwrap_or_default();
-        for notice in index.losses.broad.all().iter().filter(|it| it.position > after) {
-            let is_selected =
-                notice.scope != Scope::Crowd || index.losses.crowd().topics.may_have_any(selection);
-            // A bookmark names only its topics' publishers, so it may never cover the loss. Without an end, a permanent notice
-            // would come at each change of nodes. An awaited one ends by itself.
-            let is_retired = notice.scope != Scope::Awaited && notice.position <= retired;
-            if is_selected
-                && !is_retired
-                && !notice.lost.as_ref().is_some_and(|lost| elsewhere.covers_loss(lost))
-            {
+        let retired =
+            if window.end.is_none() { retired_upto(&window.topics) } else { Position::START };
+        for notice in broad_notices(index, selection, retired).filter(|it| it.position > after) {
+            if !notice.lost.as_ref().is_some_and(|lost| elsewhere.covers_loss(lost)) {
                 missed.push(notice.position);
             }
         }
@@ -91,22 +93,59 @@ fn of_removed(topic: &Topic, elsewhere: &ReadElsewhere<'_>) -> Vec<Position> {
     notices
 }
 
-fn selected_losses<'a>(index: &'a Index, selection: &Selection) -> Vec<&'a TopicLoss> {
-    let (losses, mut selected) = (index.losses.topics(), Vec::new());
-    for stem in selection.stems() {
-        match stem {
-            Stem::Whole(name) => {
-                selected.extend(losses.get(&name).filter(|_| selection.has(&name)))
-            }
-            Stem::Prefix(prefix) => {
-                let later = losses.range::<str, _>((Included(&*prefix), Unbounded));
-                let alike = later.take_while(|(name, _)| name.starts_with(&prefix));
-                selected.extend(alike.filter(|(name, _)| selection.has(name)).map(|it| it.1));
-            }
-        }
+/// The ids that a subscriber's lasting notices name, as far as they are [settled](crate::log::index::losses::Losses::settled).
+/// Each comes with its publisher's settled position.
+pub(super) fn lost_in(index: &Index, selection: &Selection) -> Vec<Mark> {
+    let settled = index.losses.settled();
+    let candidates = Vec::from_iter(candidate_losses(index, selection).take(LOSSES_MAX + 1));
+    if candidates.len() > LOSSES_MAX {
+        return settled.values().copied().collect();
     }
-    index.count_steps(selected.len());
-    selected
+    let retired = retired_upto(&index.narrow(selection, Position::START).unwrap_or_default());
+    let broad = broad_notices(index, selection, retired).filter(|it| it.scope != Scope::Awaited);
+    let named = candidates.into_iter().flatten().map(|loss| &loss.lost);
+    let lost = named.chain(broad.flat_map(|notice| &notice.lost)).flat_map(Progress::ids);
+    let as_settled =
+        |id: &RumorId| settled.get(&id.origin).map(|it| Mark { id: it.id.min(*id), ..*it });
+    Progress::from_iter(lost.copied()).ids().iter().filter_map(as_settled).collect()
+}
+
+/// The losses of the topics whose names begin like one of the patterns. It is `None` for a topic that isn't selected.
+fn candidate_losses<'a>(
+    index: &'a Index,
+    selection: &'a Selection,
+) -> impl Iterator<Item = Option<&'a TopicLoss>> {
+    let alike = selection.stems().into_iter().flat_map(|stem| {
+        let (start, most) = match stem {
+            Stem::Whole(name) => (name.to_string(), 1),
+            Stem::Prefix(prefix) => (prefix.to_string(), usize::MAX),
+        };
+        let later = index.losses.topics().range::<str, _>((Included(&*start), Unbounded));
+        later.take(most).take_while(move |(name, _)| name.starts_with(&start))
+    });
+    alike.map(|(name, loss)| selection.has(name).then_some(loss).inspect(|_| index.count_steps(1)))
+}
+
+/// Retention has ended the notices up to this position that name no topic, because all these topics have a later notice.
+///
+/// Damage has no ids, and a bookmark names only so many publishers. Without an end, such a notice would come at each change
+/// of nodes.
+fn retired_upto(topics: &[Named<'_>]) -> Position {
+    topics.iter().map(|(_, topic)| topic.lasting_notice()).min().unwrap_or_default()
+}
+
+/// A subscriber's notices that name no topic. An awaited one never retires, because it ends by itself.
+fn broad_notices<'a>(
+    index: &'a Index,
+    selection: &'a Selection,
+    retired: Position,
+) -> impl Iterator<Item = &'a Broad> {
+    index.losses.broad.all().iter().filter(move |notice| match notice.scope {
+        Scope::Awaited => true,
+        _ if notice.position <= retired => false,
+        Scope::Crowd => index.losses.crowd().topics.may_have_any(selection),
+        Scope::All => true,
+    })
 }
 
 /// Warns a subscriber before it gets any message in front of a notice about removed ones.

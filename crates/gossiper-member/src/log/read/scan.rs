@@ -222,13 +222,14 @@ impl Log {
         }
     }
 
-    /// Moves a position to just before the next message or notice. Returns whether there is any.
-    pub(super) fn seek(&self, view: &View, after: &mut Position) -> bool {
+    /// Moves a position past the unwanted messages that follow it. Returns the position of the next message or notice.
+    pub(super) fn seek(&self, view: &View, after: &mut Position) -> Option<Position> {
         loop {
             match self.with_scan(view, |scan| scan.next(after, 1)) {
-                Stretch::Found(_) | Stretch::Notice(_) => return true,
+                Stretch::Found(found) => return found.first().map(|&(position, _)| position),
+                Stretch::Notice(position) => return Some(position),
                 Stretch::Passed => self.let_others_in(),
-                Stretch::End => return false,
+                Stretch::End => return None,
             }
         }
     }

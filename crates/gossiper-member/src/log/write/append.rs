@@ -81,6 +81,7 @@ impl Writer {
         if mem::take(&mut self.has_new_gaps) {
             self.note_gaps();
         }
+        self.settle_losses();
         let notes = self.log.sources().take_notes();
         notes.into_iter().for_each(|(name, value)| self.set_note(&name, value));
         let mut result = if self.has_given_up && self.is_on_disk() {

@@ -7,6 +7,7 @@ use crate::format::attribution::{Attribution, Extent};
 use crate::format::record::Record;
 use crate::log::Log;
 use crate::log::index::losses::Loss;
+use crate::log::index::origins::Mark;
 use crate::model::id_set::IdSet;
 use crate::model::progress::Progress;
 use crate::model::ranges::Ranges;
@@ -100,6 +101,7 @@ impl Writer {
             }
             self.report(loss);
             self.end_notices();
+            self.settle_losses();
         }
         if is_final {
             self.log.lock().losses.on_given_up();
@@ -141,9 +143,7 @@ impl Writer {
     pub(super) fn end_notices(&mut self) {
         let sources = self.log.sources();
         let has_ended = self.log.lock().losses.broad.end(|lost| {
-            let is_before_end = |gap: &RumorId| Some(*gap) < lost.last_of(gap.origin);
-            lost.ids().iter().all(|&last| self.order.has_passed(last))
-                && !self.order.gaps(|stream| sources.previous(stream)).iter().any(is_before_end)
+            self.order.complete_among(lost, |stream| sources.previous(stream)).len() == lost.len()
         });
         drop(sources);
         if has_ended {
@@ -151,10 +151,26 @@ impl Writer {
         }
     }
 
+    /// Lets bookmarks name the lost messages before which nothing is missing any more.
+    pub(super) fn settle_losses(&mut self) {
+        if self.unsettled.is_empty() {
+            return;
+        }
+        let sources = self.log.sources();
+        let mut complete = self.order.complete_among(&self.unsettled, |it| sources.previous(it));
+        // A message that is about to become visible has no position yet.
+        complete.retain(|&last| !self.order.has_ready(last));
+        let mut index = self.log.lock();
+        complete.iter().for_each(|&id| index.losses.settle(Mark { position: self.newest, id }));
+        let others = self.unsettled.ids().iter().filter(|id| complete.binary_search(id).is_err());
+        self.unsettled = others.copied().collect();
+    }
+
     /// The notice takes the next position, and is on disk before any message that follows it.
     fn report(&mut self, loss: Loss) {
         self.has_new_gaps = true;
         self.awaited.merge(&loss.awaited);
+        self.unsettled.merge(&loss.lasting());
         let position = self.next_position();
         self.log.lock().losses.add(position, loss);
         self.note_losses();

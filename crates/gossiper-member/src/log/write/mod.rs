@@ -76,6 +76,8 @@ pub struct Writer {
     has_new_gaps: bool,
     /// Covers the messages for which notices wait, and maybe more. Other messages need no look at the notices.
     awaited: Progress,
+    /// The ids in the notices that aren't [settled](crate::log::index::losses::Losses::settled) yet.
+    unsettled: Progress,
     /// Whether the node has given up messages that its notes still count as missing.
     has_given_up: bool,
     /// Whether a start has yet to read some of the notes. The writer's state must then not replace them.
@@ -129,6 +131,7 @@ impl Writer {
             has_given_up: false,
             is_restoring: false,
             awaited: Progress::default(),
+            unsettled: Progress::default(),
         }
     }
 

@@ -52,6 +52,8 @@ impl Writer {
         writer.load_coverage();
         writer.note_gaps();
         writer.end_notices();
+        writer.unsettled = writer.log.lock().losses.noticed();
+        writer.settle_losses();
         writer.set_quota();
         writer.is_restoring = false;
         Ok(writer)

@@ -6,6 +6,7 @@
 //! A full buffer gives up on nothing. It names the messages that it waits for, and the node refuses pushes of later ones
 //! until those have arrived. Peers keep the refused messages, and anti-entropy brings them again.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::{Duration, Instant};
@@ -203,8 +204,26 @@ impl ReorderBuffer {
         })
     }
 
+    /// Those of some ids up to which no message of their publisher is missing or hidden. For `previous`, see [`gaps`](Self::gaps).
+    pub fn complete_among(
+        &self,
+        lasts: &Progress,
+        previous: impl Fn(StreamId) -> Option<Previous>,
+    ) -> Vec<RumorId> {
+        let gaps = LazyCell::new(|| Progress::from_iter(self.gaps(previous)));
+        let is_complete = |&last: &RumorId| {
+            self.has_passed(last) && gaps.last_of(last.origin).is_none_or(|gap| gap >= last)
+        };
+        lasts.ids().iter().copied().filter(is_complete).collect()
+    }
+
+    /// Whether a message up to this one of the same publisher is [ready](Self::take_ready).
+    pub fn has_ready(&self, last: RumorId) -> bool {
+        self.ready.iter().any(|it| it.id.origin == last.origin && it.id <= last)
+    }
+
     /// Whether the stream of a message is complete up to it, and no earlier message of its publisher is hidden.
-    pub fn has_passed(&self, last: RumorId) -> bool {
+    fn has_passed(&self, last: RumorId) -> bool {
         let held = self.streams.get(&stream_of(last)).map_or(0, |it| it.held.gap_from(1) - 1);
         let first = RumorId { incarnation: 0, sequence: 0, ..last };
         held >= last.sequence && self.hidden.range(first..=last).next().is_none()

@@ -334,3 +334,59 @@ fn the_notice_of_a_lost_history_ends_when_the_history_arrives() {
     assert_eq!(reports(&writer), [false; 5]);
     assert_eq!(reports(&restart(writer, &folder)), [false; 5]);
 }
+
+/// Two new nodes that never got the messages 1 to 4. They have the fifth, and may have restarted since.
+fn successors(restarts: bool) -> [Writer; 2] {
+    let teller = teller(&disk());
+    [2, 3].map(|seed| {
+        let folder = disk();
+        let mut writer = open(&folder, seed);
+        give_up(&mut writer, range(1, 4), Some(&teller));
+        add(&mut writer, [(id(1, 5), "audit")]);
+        if restarts {
+            drop(writer);
+            writer = open(&folder, seed);
+        }
+        writer
+    })
+}
+
+#[test]
+fn a_loss_is_reported_once_to_a_subscriber_that_changes_nodes() {
+    for (restarts, is_from_start) in [(false, false), (false, true), (true, false), (true, true)] {
+        let nodes = successors(restarts);
+        let begin = if is_from_start { Begin::Start } else { Begin::Now };
+        let mut first = cursor(nodes[0].log(), "beats", begin);
+        assert_eq!(take(nodes[0].log(), &mut first, 1).len(), usize::from(is_from_start));
+        assert!(!first.is_ahead());
+        let mut bookmark = first.bookmark();
+        for node in [1, 0, 0, 1] {
+            let (items, next) = read(nodes[node].log(), "beats", Some(&bookmark), usize::MAX);
+            assert_eq!(items, [], "after a restart: {restarts}, from the start: {is_from_start}");
+            bookmark = next;
+        }
+    }
+}
+
+#[test]
+fn the_position_of_a_notice_covers_its_loss_but_no_later_message() {
+    let nodes = successors(false);
+    let (items, bookmark) = read(nodes[0].log(), "*", None, 1);
+    assert_eq!(items, [None]);
+    assert_eq!(read(nodes[1].log(), "*", Some(&bookmark), usize::MAX).0, [Some(id(1, 5))]);
+}
+
+#[test]
+fn a_position_does_not_cover_a_loss_while_an_earlier_message_is_on_its_way() {
+    let (mut early, mut whole) = (open(&disk(), 2), open(&disk(), 3));
+    add(&mut whole, [(id(1, 1), "audit")]);
+    for writer in [&mut early, &mut whole] {
+        give_up(writer, range(2, 4), None);
+    }
+    let (items, bookmark) = read(early.log(), "audit", None, usize::MAX);
+    assert_eq!(items, [None]);
+    assert_eq!(read(whole.log(), "audit", Some(&bookmark), 1).0, [Some(id(1, 1))]);
+    add(&mut early, [(id(1, 1), "audit")]);
+    let bookmark = read(early.log(), "audit", Some(&bookmark), usize::MAX).1;
+    assert_eq!(read(whole.log(), "audit", Some(&bookmark), usize::MAX).0, []);
+}

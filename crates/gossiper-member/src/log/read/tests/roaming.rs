@@ -7,6 +7,7 @@
 //! - At the end of a log, it has got each message or a notice. A skipped message still comes from a node that has it.
 //! - It gets no message twice, unless it changes nodes behind a gap, or with more publishers than a bookmark names.
 //! - It gets a notice only if it may have missed something, and a restart doesn't repeat one.
+//! - Once it has read to the end of a log, no node tells it again of a loss there, unless an earlier message was still awaited.
 //! - It learns once that the history is over, and news wakes it.
 //!
 //! A node that tells a peer the topics of lost messages never omits a message's own topic.

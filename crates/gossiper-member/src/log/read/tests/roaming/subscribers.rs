@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use super::super::take;
 use super::Mix;
 use super::nodes::{Blame, Fate, Node};
-use super::publishers::{Message, Publishers};
+use super::publishers::Publishers;
 use crate::format::bookmark::{Bookmark, NAMED_MAX};
-use crate::log::index::losses::TOPICS_MAX;
 use crate::log::{Begin, Cursor, Step, Yield};
 use crate::model::guard::Guard;
 use crate::model::numbers::Position;
@@ -41,7 +40,9 @@ pub(super) struct Subscriber {
     /// The bookmarks at which it has resumed.
     bookmarks: Vec<Bookmark>,
     has_moved: bool,
-    /// Covers the messages that it had got when it last resumed.
+    /// Covers the messages that it has got, and the losses that it has passed at the end of any log.
+    passed: Progress,
+    /// The same when it last resumed.
     brought: Progress,
     got: BTreeSet<usize>,
     /// The messages that were skipped when it got a notice. It must still get them where they are.
@@ -72,6 +73,7 @@ impl Subscriber {
             waiting: None,
             bookmarks: Vec::new(),
             has_moved: false,
+            passed: Progress::default(),
             brought: Progress::default(),
             got,
             delayed,
@@ -132,7 +134,8 @@ impl Subscriber {
         };
         self.cursor.limit_reads(random.pick(&[1, 1_000, usize::MAX]));
         self.bookmarks.insert(0, bookmark);
-        self.brought = self.got.iter().map(|&at| place.publishers.all[at].id).collect();
+        self.passed.merge(&self.got.iter().map(|&at| place.publishers.all[at].id).collect());
+        self.brought = self.passed.clone();
         if self.node != place.number {
             (self.has_moved, self.settled) = (true, BTreeSet::new());
         }
@@ -142,7 +145,6 @@ impl Subscriber {
 
     /// Reads up to `max` items. `has_resumed` says that the log is as it was when the cursor began.
     pub(super) fn read(&mut self, max: usize, has_resumed: bool, place: Place<'_>) {
-        self.excuse_retired(place);
         let is_asleep = self.waiting.take().is_some_and(|mut it| it.lasts());
         let (log, mut count, mut guard) = (place.node.log(), 0, Guard::default());
         while count < max {
@@ -172,7 +174,8 @@ impl Subscriber {
                 assert_eq!(stored.record, place.publishers.all[at].record);
                 self.check_message(at, place);
             }
-            Yield::Truncated(_) => {
+            Yield::Truncated(upto) => {
+                println!("it gets a notice at {upto}");
                 // A position and the progress from another node don't add up for messages that are discarded later.
                 let is_exact = !place.mix.has_forks && (has_resumed || !self.has_moved);
                 assert!(!is_exact || self.may_have_missed(place), "a notice has no reason");
@@ -218,26 +221,6 @@ impl Subscriber {
         }
     }
 
-    /// A permanent notice that names no topic ends with the retention of the selected topics. The subscriber may have read the
-    /// discarded messages at another node, and then gets no notice at all.
-    fn excuse_retired(&mut self, place: Place<'_>) {
-        let Place { publishers, node, mix, .. } = place;
-        let retires = |(fate, message): (&Fate, &Message)| {
-            let has_removed = message.is_removal && matches!(fate, Fate::Kept(_));
-            self.topics[message.topic] && (*fate == Fate::Discarded || has_removed)
-        };
-        if self.has_moved && node.fates.iter().zip(&publishers.all).any(retires) {
-            let is_crowded = mix.topics as usize > TOPICS_MAX;
-            for (&at, _) in node.blames.iter().filter(|it| *it.1 == Blame::AnyTopic || is_crowded) {
-                if is_gone(node.fates[at]) {
-                    self.forgiven.insert(at)
-                } else {
-                    self.delayed.insert(at)
-                };
-            }
-        }
-    }
-
     fn may_have_missed(&self, place: Place<'_>) -> bool {
         let Place { publishers, node, .. } = place;
         publishers.all.iter().enumerate().any(|(at, message)| {
@@ -259,6 +242,33 @@ impl Subscriber {
     fn settle(&mut self, place: Place<'_>) {
         self.settled
             .extend((0..place.node.fates.len()).filter(|&at| is_gone(place.node.fates[at])));
+        let mut waiting = BTreeSet::new();
+        for (at, message) in place.publishers.all.iter().enumerate() {
+            if matches!(place.node.fates[at], Fate::Missing | Fate::Skipped | Fate::Hidden) {
+                waiting.insert(message.id.origin);
+            } else if self.has_lasting_notice(at, place) && !waiting.contains(&message.id.origin) {
+                self.passed.advance(message.id);
+            }
+        }
+    }
+
+    /// Whether the node tells each new subscriber that this message is gone. Retention can end a notice that names no topic.
+    fn has_lasting_notice(&self, at: usize, place: Place<'_>) -> bool {
+        self.wants(at, place)
+            && match place.node.fates[at] {
+                Fate::GivenUp => {
+                    place.node.blames[&at] == Blame::OwnTopic || !self.has_lost_any(place)
+                }
+                fate => fate == Fate::Discarded,
+            }
+    }
+
+    /// Whether the node has discarded messages of the selected topics, or has removed one of these topics.
+    fn has_lost_any(&self, Place { publishers, node, .. }: Place<'_>) -> bool {
+        node.fates.iter().zip(&publishers.all).any(|(fate, message)| {
+            let has_removed = message.is_removal && matches!(fate, Fate::Kept(_));
+            self.topics[message.topic] && (*fate == Fate::Discarded || has_removed)
+        })
     }
 
     fn check_end(&mut self, place: Place<'_>) {

@@ -1,0 +1,61 @@
+//! The lost messages that a bookmark covers, so that other nodes don't report the same loss again.
+//!
+//! Suppose that a new node never got a departed publisher's messages. Nothing in its log follows them, so no bookmark would
+//! ever name that publisher, and each other new node would give a subscriber its own notice at every failover.
+
+use super::notices::lost_in;
+use super::scan::{View, Wants};
+use crate::log::Log;
+use crate::log::index::origins::Mark;
+use crate::model::numbers::Position;
+use crate::model::progress::Progress;
+use crate::model::selection::Selection;
+
+/// The ids in the notices that a subscriber has passed.
+///
+/// An id stands for all earlier messages of its publisher. So it counts only once the subscriber has nothing left to read
+/// up to its [settled](crate::log::index::losses::Losses::settled) position. Until then, another node can repeat the notice.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PassedLosses {
+    passed: Progress,
+    /// The ids in the selection's other notices, each with the position from which it counts.
+    ahead: Vec<Mark>,
+    /// The revision of the settled losses that `ahead` reflects.
+    revision: u64,
+}
+
+impl PassedLosses {
+    /// The ids that count at a position. The position must never go back. `has_next` says that a message follows it at once.
+    pub(super) fn at(
+        &mut self,
+        log: &Log,
+        selection: &Selection,
+        position: Position,
+        has_next: bool,
+    ) -> &Progress {
+        let index = log.lock();
+        if self.revision != index.losses.settled_revision() {
+            self.revision = index.losses.settled_revision();
+            self.ahead = lost_in(&index, selection);
+            self.ahead.retain(|mark| !self.passed.covers(mark.id));
+        }
+        drop(index);
+        let later = self.ahead.iter().map(|mark| mark.position).filter(|&it| it > position).min();
+        let upto = match later {
+            Some(later) if !has_next => read_upto(log, selection, position, later),
+            _ => position,
+        };
+        let passed = self.ahead.extract_if(.., |mark| mark.position <= upto);
+        self.passed.merge(&passed.map(|mark| mark.id).collect());
+        &self.passed
+    }
+}
+
+/// The last position before the selection's next message or notice, if that is at least `wanted`. Otherwise, `position`.
+fn read_upto(log: &Log, selection: &Selection, position: Position, wanted: Position) -> Position {
+    let (view, newest) = (View::new(selection.clone(), Wants::All), log.end().1);
+    let upto = log.seek(&view, &mut { position }).map_or(newest, Position::previous);
+    // A notice about removed messages lies at their end, so they may lie in front of `upto`.
+    let is_clear = upto >= wanted && log.last_notice_of_removed(&view, position).is_none();
+    if is_clear { upto } else { position }
+}
