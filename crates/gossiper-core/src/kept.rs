@@ -16,6 +16,13 @@ impl Node {
         self.streams.find(id).is_some()
     }
 
+    /// The place of a rumor that the node [holds](Self::holds).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn place_of(&self, id: RumorId) -> Option<usize> {
+        self.streams.find(id).map(|value| value.0 as usize)
+    }
+
     /// Returns an exact digest of all rumors that the node has ever held, including forgotten ones.
     /// A host that forgets payloads stores it for [`restore`](Self::restore). Streams that the host has
     /// [retired](Self::retire) are left out.

@@ -165,7 +165,7 @@ impl Gossiper {
             return Ok(false);
         }
         let has_copy = |id| async move {
-            let reach = self.reach(MessageId(id), 2, HandOver::ANSWERS_IN).await;
+            let reach = self.reach_of_write(MessageId(id), None, 2, 0, HandOver::ANSWERS_IN).await;
             reach.at.iter().any(|name| name != self.name())
         };
         let answers =

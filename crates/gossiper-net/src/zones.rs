@@ -1,20 +1,33 @@
 //! Waits until a message is stored in several zones.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::time::Duration;
 
+use futures_util::{StreamExt as _, stream};
 use gossiper_core::NodeId;
 use gossiper_member::cluster::members::Members;
+use gossiper_member::format::packet::KeyState;
 use gossiper_member::format::record::AUDITS;
 use gossiper_member::node::{AUDITED_MAX, Input};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::run::Command;
-use crate::{Gossiper, MessageId};
+use crate::{Gossiper, MessageId, Topic};
 
 /// How often a wait for a change looks whether its key has a newer one.
 const NEWER_POLL: Duration = Duration::from_millis(100);
+/// How many streams a wait for many changes asks about at a time. It is a guess.
+const STREAMS_AT_ONCE: usize = 64;
+
+/// The members whose answers end a wait.
+#[derive(Clone, Copy)]
+enum Goal<'a> {
+    Any { count: usize, zones: usize },
+    All(&'a BTreeSet<NodeId>),
+}
 
 /// Which members and which zones have a message.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -55,26 +68,47 @@ impl Gossiper {
         zones: usize,
         time: Duration,
     ) -> ZoneReach {
-        self.reach_or_newer(id, || None, count, zones, time).await
+        let start = Instant::now();
+        // A disk that doesn't answer in time couldn't confirm the message either.
+        let Ok(key) = timeout(time, self.key_after(id)).await else {
+            return self.0.links.with_members(|members| reach_of(members, &BTreeSet::new()));
+        };
+        let time = time.saturating_sub(start.elapsed());
+        let at = self.wait_for_holders(id, key, Goal::Any { count, zones }, time).await;
+        self.0.links.with_members(|members| reach_of(members, &at))
     }
 
-    /// Like [`reach_zones`](Self::reach_zones), for a change of a key. A member also counts if it has a change that `newer`
-    /// has named. Retention can remove a replaced change before it has reached anyone.
+    /// The state of a key after a message, if this node has the message, and the message is a change.
+    async fn key_after(&self, id: MessageId) -> Option<KeyState> {
+        let (found, answer) = oneshot::channel();
+        self.command(Command::Input(Input::Find { id: id.0, found }, None)).ok()?;
+        let (log, found) = (self.0.log.clone(), answer.await.ok()??);
+        let stored = match log.load_at_once(found.clone()) {
+            Some(stored) => stored,
+            None => spawn_blocking(move || log.load(found)).await.ok()?.ok()??,
+        };
+        KeyState::after(id.0, &stored.record)
+    }
+
+    /// Like [`reach_zones`](Self::reach_zones), for a caller that knows whether the message changes a key. With a `key`,
+    /// this node must have applied that change or a newer one. Without one, each stored copy counts.
     #[doc(hidden)]
-    pub async fn reach_or_newer(
+    pub async fn reach_of_write(
         &self,
         id: MessageId,
-        newer: impl Fn() -> Option<MessageId>,
+        key: Option<(&Topic, &str)>,
         count: usize,
         zones: usize,
         time: Duration,
     ) -> ZoneReach {
-        let at = self.wait_for_holders(id, newer, count, zones, time).await;
+        let key = key.map(|(topic, key)| self.0.log.key_state(&topic.name, key));
+        let at = self.wait_for_holders(id, key, Goal::Any { count, zones }, time).await;
         self.0.links.with_members(|members| reach_of(members, &at))
     }
 
     /// Like [`reach_zones`](Self::reach_zones) for many messages, with one question for each member instead of one for each
     /// message. It waits for the newest message, and then asks the members that have it whether they lack any other.
+    /// If the messages `are_changes`, those members must also show the last one of each stream, and so all before it.
     ///
     /// Returns `None` if one of them does, can't be asked, or hasn't answered in time. The messages may still be on enough
     /// members then, so the caller must ask about each.
@@ -82,12 +116,20 @@ impl Gossiper {
     pub async fn common_reach(
         &self,
         ids: &[MessageId],
+        are_changes: bool,
         count: usize,
         zones: usize,
         time: Duration,
     ) -> Option<ZoneReach> {
         let asking = async {
-            let at = self.wait_for_holders(*ids.iter().max()?, || None, count, zones, time).await;
+            let (mut lasts, key) = (last_of_streams(ids), are_changes.then(KeyState::unattainable));
+            let goal = Goal::Any { count, zones };
+            let at = self.wait_for_holders(lasts.pop()?, key.clone(), goal, time).await;
+            if are_changes {
+                let wait = |last| self.wait_for_holders(last, key.clone(), Goal::All(&at), time);
+                let answers = stream::iter(lasts).map(wait).buffer_unordered(STREAMS_AT_ONCE);
+                answers.all(|holders| ready(holders.is_superset(&at))).await.then_some(())?;
+            }
             for &holder in &at {
                 if !self.has_all(holder, ids).await {
                     return None;
@@ -117,22 +159,32 @@ impl Gossiper {
         true
     }
 
-    /// The members that have stored a message or a `newer` one, once they are enough or `time` has passed.
+    /// The members that have stored a message, or that show its `key` as new, once they are enough or `time` has passed.
     async fn wait_for_holders(
         &self,
         id: MessageId,
-        newer: impl Fn() -> Option<MessageId>,
-        count: usize,
-        zones: usize,
+        key: Option<KeyState>,
+        goal: Goal<'_>,
         time: Duration,
     ) -> BTreeSet<NodeId> {
         let links = &self.0.links;
+        let (count, zones, needed) = match goal {
+            Goal::Any { count, zones } => (count, zones, &BTreeSet::new()),
+            Goal::All(members) => (members.len(), 0, members),
+        };
         // The node asks beyond its peers at once only if they are too few.
         let peers_suffice = zones == 0 || links.with_members(connected_zones) >= zones;
         let asked = if peers_suffice { count } else { usize::MAX };
+        // Members up to 0.12 answer only for a message that they have, and retention can remove a replaced change before it has
+        // reached anyone. So the node also asks about the key's newer changes.
+        let newer = || {
+            let KeyState { topic, key, rank } = key.as_ref()?;
+            let newest = self.0.log.newest_change(topic, key).filter(|newest| newest >= rank)?;
+            Some(MessageId(newest.1))
+        };
         let (holders_in, mut holders) = mpsc::unbounded_channel();
         let ask = |id: MessageId, holders| {
-            let question = Input::Ask { id: id.0, count: asked, holders };
+            let question = Input::Ask { id: id.0, key: key.clone(), count: asked, holders };
             // If the node has shut down, the channel closes.
             _ = self.command(Command::Input(question, None));
         };
@@ -155,7 +207,7 @@ impl Gossiper {
         };
         let (mut at, mut reached) = (BTreeSet::<NodeId>::new(), BTreeSet::new());
         let counting = async {
-            while (at.len() < count || reached.len() < zones)
+            while (at.len() < count || reached.len() < zones || !at.is_superset(needed))
                 && let Some(holder) = holders.recv().await
             {
                 at.insert(holder);
@@ -170,10 +222,20 @@ impl Gossiper {
         tokio::select! {
             biased;
             _ = timeout(time, counting) => {}
-            () = asking_about_newer => {}
+            () = asking_about_newer, if key.is_some() => {}
         }
         at
     }
+}
+
+/// The last of these ids in each stream, in rising order.
+fn last_of_streams(ids: &[MessageId]) -> Vec<MessageId> {
+    let mut lasts = BTreeMap::new();
+    for &id in ids {
+        let last = lasts.entry((id.0.origin, id.0.incarnation)).or_insert(id);
+        *last = id.max(*last);
+    }
+    lasts.into_values().collect()
 }
 
 /// How many zones this node and its peers are in.

@@ -20,10 +20,10 @@ use crate::format::census::{Census, Tally};
 use crate::format::fields::{FIELD_MAX, Field, Malformed, Reader, put, put_number, put_with};
 use crate::format::identity::Identity;
 use crate::format::member;
-use crate::format::packet::Packet;
 use crate::format::packet::{
     Custody, Evicted, Headroom, Inventory, Searched, Size, put_predecessor, take_predecessor,
 };
+use crate::format::packet::{KeyState, Packet};
 use crate::format::record::Record;
 use crate::format::source::Source;
 use crate::format::survey::{Question, Report};
@@ -269,8 +269,9 @@ impl Encoder {
                 put_number(out, MEMBERS);
                 member::put(out, members);
             }
-            &Packet::Ask { query, id } => {
-                put_numbers(out, ASK, [query, id.origin.0, id.incarnation, id.sequence]);
+            Packet::Ask { query, id, key } => {
+                put_numbers(out, ASK, [*query, id.origin.0, id.incarnation, id.sequence]);
+                key.iter().for_each(|key| put_with(out, 5, |out| key.put(out)));
             }
             &Packet::Has { query } => put_numbers(out, HAS, [query]),
             Packet::Proofs(proofs) => {
@@ -480,9 +481,9 @@ impl Decoder {
             NOTICE => return Ok(notice::take(reader)?.map(Packet::Notice)),
             MEMBERS => Packet::Members(member::decode(reader.0)?.0),
             ASK => {
-                let [query, origin, incarnation, sequence] = take_numbers(reader)?;
+                let [query, origin, incarnation, sequence] = take_numbers(reader.clone())?;
                 let id = RumorId { origin: NodeId(origin), incarnation, sequence };
-                Packet::Ask { query, id }
+                Packet::Ask { query, id, key: take_each(reader, 5, KeyState::take)?.pop() }
             }
             HAS => {
                 let [query] = take_numbers(reader)?;

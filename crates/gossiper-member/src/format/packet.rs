@@ -1,18 +1,22 @@
 //! The packets that nodes send each other.
 
+use std::sync::Arc;
+
 use gossiper_core::{Frame, NodeId, Notice, RumorId, StreamDigest};
 
 use super::attempts::{Aged, Rest};
 use super::attribution::Attribution;
 use super::census::{Census, Tally};
 use super::codec::{put_digest, take_digest};
-use super::fields::{Malformed, Reader, put_number};
+use super::fields::{Malformed, Reader, put_bytes, put_number};
 use super::identity::Identity;
+use super::meaning::Meaning;
 use super::member::Member;
 use super::record::{Previous, Record};
 use super::source::Source;
 use super::survey::{Question, Report};
 use super::values::Exchange;
+use crate::model::numbers::Version;
 use crate::model::ranges::StreamId;
 
 /// Everything that nodes send each other after the greeting.
@@ -34,6 +38,9 @@ pub enum Packet {
         query: u64,
         /// The message.
         id: RumorId,
+        /// If the message changes a key, the receiver answers only when it shows that change or this state. Versions up to
+        /// 0.12 skip the field.
+        key: Option<KeyState>,
     },
     /// The sender holds the message of that query.
     Has {
@@ -164,6 +171,57 @@ impl Packet {
             Self::Answers { answers, .. } => answers.iter().map(|(_, it)| it.held_bytes()).sum(),
             _ => 0,
         }
+    }
+}
+
+/// How new a key is at one node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct KeyState {
+    /// The key's topic.
+    pub topic: Arc<str>,
+    /// The key.
+    pub key: Arc<str>,
+    /// The version and the id of the change that decides the key. A higher rank wins at every node.
+    pub rank: (Version, RumorId),
+}
+
+impl KeyState {
+    /// The removal of a topic has this id in its rank, because it beats all values of its version.
+    pub const LAST_ID: RumorId =
+        RumorId { origin: NodeId(u64::MAX), incarnation: u64::MAX, sequence: u64::MAX };
+
+    /// A state that no key has. A question with this state is only about the change itself.
+    #[must_use]
+    pub fn unattainable() -> Self {
+        Self { topic: "".into(), key: "".into(), rank: (Version(u64::MAX), Self::LAST_ID) }
+    }
+
+    /// The state after a message, if that message changes keys.
+    #[must_use]
+    pub fn after(id: RumorId, record: &Record) -> Option<Self> {
+        let (key, rank) = match record.meaning()? {
+            Meaning::Value { key, version, .. } => (key, (version, id)),
+            Meaning::Clear { version, .. } => ("".into(), (version, Self::LAST_ID)),
+            Meaning::Request { .. } => return None,
+        };
+        Some(Self { topic: record.topic().into(), key, rank })
+    }
+
+    /// Appends its parts.
+    pub fn put(&self, out: &mut Vec<u8>) {
+        let (Version(version), id) = self.rank;
+        for number in [version, id.origin.0, id.incarnation, id.sequence] {
+            put_number(out, number);
+        }
+        put_bytes(out, self.topic.as_bytes());
+        put_bytes(out, self.key.as_bytes());
+    }
+
+    /// Reads what [`put`](Self::put) writes.
+    pub fn take(mut reader: Reader) -> Result<Self, Malformed> {
+        let rank = (Version(reader.number()?), reader.id()?);
+        let topic = Reader(reader.bytes()?).text()?.into();
+        Ok(Self { topic, key: Reader(reader.bytes()?).text()?.into(), rank })
     }
 }
 

@@ -41,7 +41,7 @@ impl Copies {
     }
 
     /// Whether the node should take a copy that has arrived. Behind a gap, the message would only wait in the reorder
-    /// buffer, and count toward a write's reach while the node still shows the old value.
+    /// buffer. A publisher of version 0.12 would count it toward a write's reach while the node still shows the old value.
     pub(super) fn is_useful(cx: &Context, id: RumorId) -> bool {
         let RumorId { origin, incarnation, sequence } = id;
         let upto = sequence.saturating_sub(1);

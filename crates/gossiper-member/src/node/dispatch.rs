@@ -87,8 +87,11 @@ impl Node {
                 let question = self.audits.ask(cx, peer, &ids, topics, answer);
                 if peer == cx.me { self.on_packet(peer, question) } else { cx.send(peer, question) }
             }
-            Input::Ask { id, count, holders } => {
-                self.reach.ask(cx, &self.relay, id, count, holders)
+            Input::Ask { id, key, count, holders } => {
+                self.reach.ask(cx, &self.relay, (id, key), count, holders)
+            }
+            Input::Find { id, found } => {
+                _ = found.send(cx.core.place_of(id).and_then(|place| cx.log.find(&[place]).pop()?));
             }
             Input::Survey { question, answers } => {
                 self.surveys.ask(cx, &self.traces, question, answers);
@@ -264,7 +267,9 @@ impl Node {
             Packet::Clock(source) => {
                 self.on_reading(from, &source, |sources, at| sources.adjust(&source, at));
             }
-            Packet::Ask { query, id } => self.reach.on_query(cx, &self.relay, from, query, id),
+            Packet::Ask { query, id, key } => {
+                self.reach.on_query(cx, &self.relay, from, query, (id, key))
+            }
             Packet::Has { query } => self.reach.on_answer(from, query),
             Packet::Search { query, rumors } => {
                 if let Some(answer) = self.search.on_query(cx, from, query, &rumors) {

@@ -10,9 +10,10 @@ use super::{Answer, Audited, Condition, Departure, Seed, Subscribers, Tallies, W
 use crate::cluster::links::Event;
 use crate::format::census::Census;
 use crate::format::meaning::Draft;
-use crate::format::packet::Packet;
+use crate::format::packet::{KeyState, Packet};
 use crate::format::record::Record;
 use crate::format::survey::Question;
+use crate::log::Found;
 use crate::log::write::Gone;
 use crate::log::write::commit::Publisher;
 
@@ -122,10 +123,20 @@ pub enum Input {
     Ask {
         /// The message.
         id: RumorId,
+        /// If the message changes a key: a state of that key that is at least as new. A member then answers only when it
+        /// shows the change or that state.
+        key: Option<KeyState>,
         /// How many answers the application needs.
         count: usize,
         /// Gets each member that has stored it.
         holders: mpsc::UnboundedSender<NodeId>,
+    },
+    /// The application wants to read a message.
+    Find {
+        /// The message.
+        id: RumorId,
+        /// Gets its place in the log, if the log has it.
+        found: oneshot::Sender<Option<Found>>,
     },
     /// The node begins to leave.
     Depart(Departure),

@@ -253,8 +253,8 @@ impl Node {
     /// Whether the host must call [`submit`](Self::submit) now.
     #[must_use]
     pub fn has_work(&self) -> bool {
-        let Batch { tasks, notes, publishers, packets, .. } = &self.cx.batch;
-        tasks.len() + notes.len() + publishers.len() + packets.len() > 0
+        let Batch { tasks, notes, publishers, packets, confirmations, .. } = &self.cx.batch;
+        tasks.len() + notes.len() + publishers.len() + packets.len() + confirmations.len() > 0
     }
 
     /// How many bytes of messages wait for [`submit`](Self::submit).

@@ -26,6 +26,7 @@ mod leaving;
 mod order;
 mod parting;
 mod questions;
+mod reach;
 mod recall;
 mod removals;
 mod search;

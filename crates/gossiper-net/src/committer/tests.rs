@@ -172,7 +172,9 @@ async fn a_node_takes_in_no_more_messages_until_a_slow_disk_has_caught_up() {
     // while the disk is behind.
     let id = |sequence| RumorId { origin: NodeId(2), incarnation: 1, sequence };
     let (holders, mut handled) = unbounded_channel();
-    commands.send(Command::Input(Input::Ask { count: 1, id: id(1_000), holders }, None)).unwrap();
+    commands
+        .send(Command::Input(Input::Ask { key: None, count: 1, id: id(1_000), holders }, None))
+        .unwrap();
     let (answer, has_asked) = oneshot::channel();
     commands.send(Command::Inspect(answer)).unwrap();
     has_asked.await.unwrap();

@@ -195,21 +195,49 @@ async fn the_newest_message_does_not_vouch_for_a_message_that_a_member_lacks() {
     for payload in ["1", "2", "3"] {
         ids.push(topic.publish(payload).await.unwrap().id());
     }
-    let reach = a.gossiper.common_reach(&ids, 2, 0, PATIENCE).await;
+    let reach = a.gossiper.common_reach(&ids, false, 2, 0, PATIENCE).await;
     assert_eq!(reach.unwrap().at, ["a", "b"]);
 
     // A node that leaves still vouches for its own copies.
     let drained = a.gossiper.drain(PATIENCE).await.unwrap();
-    assert_eq!(a.gossiper.common_reach(&ids, 2, 0, PATIENCE).await.unwrap().at, ["a", "b"]);
+    assert_eq!(a.gossiper.common_reach(&ids, false, 2, 0, PATIENCE).await.unwrap().at, ["a", "b"]);
     drop(drained);
 
     // No member has this message, and its id is lower than the others.
     ids.push("1-1-1".parse().unwrap());
     for count in [1, 2] {
-        assert_eq!(a.gossiper.common_reach(&ids, count, 0, PATIENCE).await, None);
+        assert_eq!(a.gossiper.common_reach(&ids, false, count, 0, PATIENCE).await, None);
     }
     b.stop().await;
-    assert_eq!(a.gossiper.common_reach(&ids[..3], 2, 0, Duration::from_millis(200)).await, None);
+    assert_eq!(
+        a.gossiper.common_reach(&ids[..3], false, 2, 0, Duration::from_millis(200)).await,
+        None
+    );
+}
+
+/// Large values take trees of their own, so the flags overtake them.
+#[tokio::test]
+async fn a_change_that_has_reached_all_nodes_shows_at_all_nodes() {
+    let a = Node::start("a", builder("a", None), None).await;
+    let b = Node::start("b", builder("b", None), Some(&a)).await;
+    let c = Node::start("c", builder("c", None), Some(&a)).await;
+    b.wait("all members", async |node| node.connected() == 3).await;
+    let (bulk, flags) = (b.gossiper.topic("bulk"), b.gossiper.topic("flags"));
+    for round in 0..6 {
+        for key in ["1", "2", "3"] {
+            bulk.set(key, vec![0; 300_000]).await.unwrap();
+        }
+        let id = flags.set("beta", round.to_string()).await.unwrap().id();
+        let at = match round % 2 {
+            0 => b.gossiper.reach(id, 3, PATIENCE).await.at,
+            _ => b.gossiper.common_reach(&[id], true, 3, 0, PATIENCE).await.unwrap().at,
+        };
+        assert_eq!(at.len(), 3);
+        for node in [&a, &c] {
+            let value = node.gossiper.topic("flags").get("beta").unwrap();
+            assert_eq!(value, Some(round.to_string().into()));
+        }
+    }
 }
 
 #[tokio::test]

@@ -125,7 +125,7 @@ pub(super) async fn message(
     let id: MessageId = id.parse().map_err(|_| bad(format!("{id:?} isn't a message's id")))?;
     let members = gossiper.members();
     let hops = if members.iter().all(|it| it.is_direct == it.is_connected) { 1 } else { 4 };
-    let reach = gossiper.reach_zones(id, members.len(), 0, hops * HOLDERS_TIMEOUT).await;
+    let reach = gossiper.reach_of_write(id, None, members.len(), 0, hops * HOLDERS_TIMEOUT).await;
     if reach.at.is_empty() {
         // Only members that have it answer that question, so silence doesn't mean "no".
         let mut answers =

@@ -48,7 +48,7 @@ pub(super) struct Awaited {
 /// The reach of one message of a request, and the index of that message.
 type Reached = (usize, ZoneReach);
 
-/// The key of a change. A member that has a newer change of the key counts as having this change.
+/// The key of a change. A member counts once it has applied this change, or a newer one of the key.
 pub(super) struct ChangedKey {
     pub(super) key: String,
     /// `None` if this node has stored the change, so that the key's newest change here can't be older. Otherwise, a client has
@@ -130,7 +130,9 @@ impl Wait {
         }
         let common = async {
             let ids: Option<Vec<_>> = (0..count).map(|index| awaited.subject(index)).collect();
-            let reach = gossiper.common_reach(&ids?, self.count, self.zones, self.time).await?;
+            let Self { count: nodes, zones, time, .. } = self;
+            let reach =
+                gossiper.common_reach(&ids?, awaited.keys.is_some(), nodes, zones, time).await?;
             Some((count - 1, reach))
         };
         let mut common = pin!(common.fuse());
@@ -177,7 +179,8 @@ impl Wait {
                 None => sleep(time_left().min(ARRIVAL_POLL)).await,
             }
         };
-        let (newer, time) = (move || awaited.newest(index), time_left().max(ANSWER_TIME_MIN));
-        (index, gossiper.reach_or_newer(id, newer, self.count, self.zones, time).await)
+        let key = awaited.keys.as_ref().map(|(topic, keys)| (topic, &*keys[index].key));
+        let time = time_left().max(ANSWER_TIME_MIN);
+        (index, gossiper.reach_of_write(id, key, self.count, self.zones, time).await)
     }
 }

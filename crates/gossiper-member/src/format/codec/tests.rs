@@ -19,6 +19,7 @@ use crate::format::survey::{Step, Via};
 use crate::format::zone::{Claim, Placement};
 use crate::log::Log;
 use crate::log::write::tests::now;
+use crate::model::numbers::Version;
 
 fn record(len: usize) -> Record {
     Record::new("", 0, &vec![b'r'; len])
@@ -118,7 +119,12 @@ fn packet() -> impl Strategy<Value = Packet> {
     prop_oneof![
         4 => frame(),
         1 => vec(member(), 0..3).prop_map(Packet::Members),
-        1 => (any::<u64>(), name()).prop_map(|(query, id)| Packet::Ask { query, id }),
+        1 => (any::<u64>(), name(), option::of((".{0,9}", ".{0,9}", any::<u64>()))).prop_map(|(query, id, key)| {
+            let key = key.map(|(topic, key, version)| {
+                KeyState { topic: topic.into(), key: key.into(), rank: (Version(version), id) }
+            });
+            Packet::Ask { query, id, key }
+        }),
         1 => any::<u64>().prop_map(|query| Packet::Has { query }),
         1 => vec(any::<[u8; 32]>(), 0..4).prop_map(Packet::Proofs),
         1 => any::<(u64, bool)>().prop_map(|(count, asks)| Packet::Count { count, asks }),
@@ -173,7 +179,7 @@ fn packet() -> impl Strategy<Value = Packet> {
             Packet::Notice(all[kind].clone())
         }),
         1 => (any::<(u64, u64)>(), name()).prop_map(|(number, id)| {
-            Packet::Flood { origin: id.origin, number, question: Box::new(Packet::Ask { query: 1, id }) }
+            Packet::Flood { origin: id.origin, number, question: Box::new(Packet::Ask { query: 1, id, key: None }) }
         }),
         1 => vec(any::<u64>().prop_map(|query| (NodeId(!query), Packet::Has { query })), 0..3)
             .prop_map(|answers| Packet::Answers { to: NodeId(3), answers }),

@@ -8,6 +8,7 @@ use gossiper_core::RumorId;
 
 use super::feed::start_of;
 use crate::format::meaning::{CLEARED_MAX, Draft, YEAR_MS};
+use crate::format::packet::KeyState;
 use crate::log::index::Index;
 use crate::log::index::age::Needed;
 use crate::log::index::keys::{EndReason, Key, Keys, Tombstone};
@@ -58,6 +59,16 @@ impl Index {
     pub(crate) fn keys(&self, topic: &str) -> Option<&Keys> {
         self.topics.get(topic)?.keys()
     }
+
+    /// The rank of a key's newest change, or that of its topic's removal if that is higher.
+    fn applied(&self, topic: &str, key: &str) -> Option<Rank> {
+        let topic = self.topics.get(topic)?;
+        let change = topic.keys().and_then(|keys| keys.get(key)).and_then(|state| {
+            let (version, id) = state.change().rank(&self.messages);
+            Some((version, id?))
+        });
+        change.max(topic.removal().version().map(|version| (version, KeyState::LAST_ID)))
+    }
 }
 
 impl Log {
@@ -107,6 +118,20 @@ impl Log {
         let index = self.lock();
         let (version, id) = index.keys(topic)?.get(key)?.change().rank(&index.messages);
         Some((version, id?))
+    }
+
+    /// How new a key is here. If the node knows nothing of the key, no other node can be shown to be as new.
+    pub fn key_state(&self, topic: &str, key: &str) -> KeyState {
+        match self.lock().applied(topic, key) {
+            Some(rank) => KeyState { topic: topic.into(), key: key.into(), rank },
+            None => KeyState::unattainable(),
+        }
+    }
+
+    /// Whether a key is at least as new here, and the message that decides it is intact.
+    pub(crate) fn has_applied(&self, state: &KeyState) -> bool {
+        let applied = self.lock().applied(&state.topic, &state.key);
+        applied.is_some_and(|rank| rank >= state.rank && !self.damaged_ids().contains(&rank.1))
     }
 
     /// The first `limit` tombstones after a key, among the keys that begin with a prefix.

@@ -20,8 +20,10 @@ use crate::log::write::missed::Missed;
 use crate::log::write::previews::Step;
 use crate::model::ranges::StreamId;
 
+mod confirmations;
 mod worker;
 
+pub use confirmations::Confirmation;
 pub use worker::Worker;
 
 /// How many bytes of messages may wait for the disk before the node stops taking in more.
@@ -88,6 +90,8 @@ pub struct Batch<P> {
     published: Vec<RumorId>,
     /// Packets for peers.
     pub packets: Vec<(NodeId, P)>,
+    /// Packets that also wait until the keys show a change.
+    pub confirmations: Vec<Confirmation<P>>,
     /// When it was submitted, and how many were before.
     since: Option<Instant>,
     number: u64,
@@ -107,6 +111,7 @@ impl<P> Default for Batch<P> {
             publishers: Vec::new(),
             published: Vec::new(),
             packets: Vec::new(),
+            confirmations: Vec::new(),
             since: None,
             number: 0,
             must_sync: false,

@@ -10,7 +10,7 @@
 //! | [`recall`] | which idempotency keys had these? | after 5 s, then to the next peer | after an hour |
 //! | [`repair`] | send me a copy of these | to all peers, after a tick | after 5 s without a copy |
 //! | [`lag`] | how many messages have you had? | never | after a tick |
-//! | [`reach`] | tell me when you have stored this | at each tick | when the application stops waiting |
+//! | [`reach`] | tell me when you have stored or applied this | at each tick | when the application stops waiting |
 //! | [`parting`] | do you have my messages? | every 100 ms | when the host stops waiting |
 //! | [`audit`] | which of these aren't on your disk? | never | when the application stops waiting |
 //! | [`survey`] | how are you, and how did you get this? | never | when the application stops waiting |

@@ -82,7 +82,7 @@ fn assert_confirms_none(cluster: &mut Cluster, lost: Vec<RumorId>) {
     cluster.pass(0, Input::Audit { peer, ids, topics: Vec::new(), answer });
     let (holders, answers) = mpsc::unbounded_channel();
     for &id in &lost {
-        cluster.pass(0, Input::Ask { id, count: 2, holders: holders.clone() });
+        cluster.pass(0, Input::Ask { id, key: None, count: 2, holders: holders.clone() });
     }
     cluster.run_for(SECOND);
     let audited = audited.try_recv().unwrap();

@@ -321,7 +321,8 @@ impl World {
         let age = if random.chance(2) { 0 } else { random.index(self.messages.len()) };
         let Message { id, ref payload, .. } = self.messages[self.messages.len() - 1 - age];
         let (holders, mut answers) = mpsc::unbounded_channel();
-        self.cluster.pass(at, Input::Ask { id, count: 1 + random.index(self.size), holders });
+        self.cluster
+            .pass(at, Input::Ask { id, key: None, count: 1 + random.index(self.size), holders });
         let (reach, mut holders) = (self.reach(at), BTreeSet::new());
         let end = self.cluster.now.at + SECOND;
         let mut expected = None;

@@ -7,6 +7,7 @@ use std::{io, mem};
 
 use gossiper_core::NodeId;
 
+use super::confirmations::Confirmations;
 use super::{Backlog, Batch, Committer, HANGS, Task};
 use crate::log::write::{Gone, Writer};
 use crate::model::time::Now;
@@ -27,6 +28,7 @@ pub struct Worker<P> {
     send: Box<dyn FnMut(NodeId, P) + Send>,
     forget: Box<dyn FnMut(Gone) + Send>,
     backlog: Arc<Backlog>,
+    confirmations: Confirmations<P>,
     /// How many bytes of the backlog are in the writer.
     unwritten: usize,
     ticked: Instant,
@@ -54,6 +56,7 @@ impl<P> Worker<P> {
             send: Box::new(send),
             forget: Box::new(forget),
             backlog: backlog.clone(),
+            confirmations: Confirmations::new(),
             unwritten: 0,
             ticked: now,
             may_compact: false,
@@ -96,6 +99,7 @@ impl<P> Worker<P> {
             }
             batch.notes.into_iter().for_each(|(name, value)| self.writer.set_note(name, value));
             packets.extend(batch.packets);
+            self.confirmations.add(batch.confirmations, now.at);
             published.push(batch.published);
         }
         if published.iter().flatten().any(|&id| self.writer.is_hidden(id)) {
@@ -110,6 +114,7 @@ impl<P> Worker<P> {
         }
         self.report_compaction(result.is_ok());
         if result.is_ok() {
+            packets.extend(self.confirmations.take_due(&self.writer));
             packets.into_iter().for_each(|(to, packet)| (self.send)(to, packet));
             self.backlog.bytes.fetch_sub(mem::take(&mut self.unwritten), Ordering::Relaxed);
         } else {
