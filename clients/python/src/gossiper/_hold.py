@@ -12,17 +12,20 @@ from . import _clock
 from ._arguments import duration
 from ._errors import GossiperError, RefusedError, UnavailableError, log
 from ._failures import is_untrusted
-from ._nodes import Nodes, Request, pause
+from ._nodes import Nodes, Request, backoff
 from ._pools import Pool
 from ._renewals import Lane
 from ._retries import Miss
-from ._tasks import finish
+from ._tasks import finish, wait_shielded
 
 # A renewal begins after a third of the TTL, and gives each node a sixth. So three nodes can fail.
 RENEW_AFTER, ATTEMPT = 1 / 3, 1 / 6
 # The least time for an attempt, and the longest wait for a second node, in seconds.
 ATTEMPT_MIN, REACH_MAX = 0.25, 1.0
 NOT_REACHED = 202
+# A cancelled opening waits this many seconds for the removal. A hung node must not delay the
+# caller's deadline for longer, so the removal then continues in the background.
+UNDO_PATIENCE = 1.0
 
 
 class Hold:
@@ -52,6 +55,7 @@ class Hold:
         self._stop = asyncio.Event()
         self._pool: Pool | None = None
         self._task: asyncio.Task[None] | None = None
+        """It makes the first write, or later the renewals. Closing waits for it."""
         self._closing: asyncio.Task[None] | None = None
 
     @property
@@ -71,27 +75,59 @@ class Hold:
             await self._pool.home.close(self._close_once, self._nodes.timeout)
 
     async def _open(self) -> Self:
-        self._pool = await self._nodes.pools.current()
+        """The first write has its own task: if it were cancelled, it could overtake the removal."""
+        pool = self._pool = await self._nodes.pools.current()
+        # The removal for an earlier, cancelled opening must not overtake this hold's write.
+        if removal := pool.renewals.removals.get(self._renewal.path):
+            await asyncio.wait([removal])
+        pool.residents[id(self)] = self
+        self._task = asyncio.create_task(self._set())
         try:
-            await self._set()
-        except GossiperError as error:
-            error._is_in_doubt = self._is_in_doubt
+            await asyncio.wait([self._task])
+        except asyncio.CancelledError:
+            await self._undo()
             raise
-        self._pool.residents[id(self)] = self
+        try:
+            self._task.result()
+            if self._stop.is_set():
+                raise GossiperError("the client is closed")
+        except BaseException as error:
+            pool.residents.pop(id(self), None)
+            if isinstance(error, GossiperError):
+                error._is_in_doubt = self._is_in_doubt
+            raise
         self._task = asyncio.create_task(self._keep())
         return self
 
+    async def _undo(self) -> None:
+        assert self._pool and self._task
+        removals, path = self._pool.renewals.removals, self._renewal.path
+
+        def unlist(closing: asyncio.Task[None]) -> None:
+            if removals.get(path) is closing:
+                del removals[path]
+
+        self._task.add_done_callback(lambda it: it.cancelled() or it.exception())
+        closing = removals[path] = self._begin_closing()
+        closing.add_done_callback(unlist)
+        await wait_shielded(closing, min(UNDO_PATIENCE, self._nodes.timeout))
+
     async def _set(self) -> None:
-        """Retries the first write for `retry_for`."""
+        """Retries the first write for `retry_for`, or until the hold closes."""
         end, failures = _clock.now() + self._nodes.retry_for, 0
-        while True:
+        while not self._stop.is_set():
             try:
                 return await self._renew()
             except UnavailableError as error:
                 if _clock.now() >= end or is_untrusted(error):
                     raise
             failures += 1
-            await pause(failures)
+            await self._rest(backoff(failures))
+
+    async def _rest(self, seconds: float) -> None:
+        """Returns early if the hold closes."""
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self._stop.wait(), seconds)
 
     async def _keep(self) -> None:
         assert self._pool
@@ -99,8 +135,7 @@ class Hold:
         failures, period = 0, RENEW_AFTER * self._ttl
         while True:
             due = self._renewed_at + period - _clock.now()
-            with suppress(TimeoutError):
-                await asyncio.wait_for(self._stop.wait(), max(due, min(period / 4, REACH_MAX)))
+            await self._rest(max(due, min(period / 4, REACH_MAX)))
             if self._stop.is_set():
                 return
             try:
@@ -168,7 +203,11 @@ class Hold:
         return stored_at
 
     async def _send(self, url: str, request: Request) -> httpx.Response:
-        outcome = await self._nodes.try_send(url, request)
+        try:
+            outcome = await self._nodes.try_send(url, request)
+        except asyncio.CancelledError:  # The program has cancelled all its tasks.
+            self._is_in_doubt = True
+            raise
         if not isinstance(outcome, Miss):
             return outcome
         self._is_in_doubt |= outcome.may_have_applied
@@ -180,16 +219,21 @@ class Hold:
         return await self._nodes.send(url, replace(request, query=query))
 
     async def _close_once(self) -> None:
+        await finish(self._begin_closing(), self._nodes.timeout)
+
+    def _begin_closing(self) -> asyncio.Task[None]:
+        self._stop.set()
         self._closing = self._closing or asyncio.create_task(self._close())
-        await finish(self._closing, self._nodes.timeout)
+        return self._closing
 
     async def _close(self) -> None:
         assert self._pool and self._task
-        self._stop.set()
         try:
-            # A renewal that is under way must not overtake the removal.
+            # A write that is under way must not overtake the removal.
             await asyncio.wait([self._task])
-            await self._write(self._removal)
+            # If this hold has stored nothing, a value of the key is another program's.
+            if self._renewed_at > -math.inf or self._is_in_doubt:
+                await self._write(self._removal)
         except GossiperError as error:
             log.warning("can't remove the key %r, so it will expire: %s", self.key, error)
         finally:

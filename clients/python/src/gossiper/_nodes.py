@@ -94,9 +94,13 @@ class Request:
 MEMBERS = Request("GET", "/v1/members", answer_has="members")
 
 
-async def pause(failures: int) -> None:
+def backoff(failures: int) -> float:
     longest = min(PAUSE_MIN * 2 ** min(failures - 1, 16), PAUSE_MAX)
-    await asyncio.sleep(random.uniform(longest / 2, longest))
+    return random.uniform(longest / 2, longest)
+
+
+async def pause(failures: int) -> None:
+    await asyncio.sleep(backoff(failures))
 
 
 async def _within(seconds: float, work: Coroutine[Any, Any, T], silence: Callable[[], float]) -> T:
@@ -381,7 +385,12 @@ class Nodes:
 
         try:
             response = await self.attempt(url, timeout + request.wait, exchange, 0, silence)
-        except GossiperError as error:
+        except (Exception, asyncio.CancelledError) as error:
+            # A stream may have opened in the same moment, and no caller will get it.
+            if response is not None:
+                await response.aclose()
+            if not isinstance(error, GossiperError):
+                raise
             is_write = request.method != "GET"
             return miss_of(
                 url,
@@ -392,11 +401,6 @@ class Nodes:
                 fits=fits,
                 is_cut_short=vigil.needs_more_time,
             )
-        except asyncio.CancelledError:
-            # A stream may have opened in the same moment, and no caller will get it.
-            if response is not None:
-                await response.aclose()
-            raise
         if request.may_move and url in self._isolated and not pool.is_closed:
             self._search(pool, url)
         return response

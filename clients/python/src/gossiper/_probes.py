@@ -1,25 +1,22 @@
 """All views of a client look for a node at the same time, so they share their requests."""
 
-import asyncio
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass
-from typing import Any
+from functools import partial
+from typing import Any, NamedTuple
 
 import httpx
 
 from . import _clock
 from ._pools import Home
-from ._tasks import cancel
+from ._tasks import Shared
 
 # Callers join a request for this many seconds. An older one may hang in a broken connection.
 SHARED_FOR = 1.0
 
 
-@dataclass
-class Probe:
-    answer: asyncio.Task[httpx.Response]
+class Probe(NamedTuple):
+    answer: Shared[httpx.Response]
     until: float
-    callers: int = 0
 
 
 class Probes:
@@ -37,14 +34,10 @@ class Probes:
         key, now = (Home.current(), url), _clock.now()
         probe = self._open.get(key)
         if not probe or now >= probe.until:
-            probe = self._open[key] = Probe(asyncio.create_task(self._send(url)), now + SHARED_FOR)
-        probe.callers += 1
-        try:
-            await asyncio.wait([probe.answer])
-            return probe.answer.result()
-        finally:
-            probe.callers -= 1
-            if not probe.callers:
-                if self._open.get(key) is probe:
-                    del self._open[key]
-                await cancel(probe.answer)
+            answer = Shared(self._send(url), partial(self._unlist, key))
+            probe = self._open[key] = Probe(answer, now + SHARED_FOR)
+        return await probe.answer.result()
+
+    def _unlist(self, key: tuple[Home, str], answer: Shared[httpx.Response]) -> None:
+        if key in self._open and self._open[key].answer is answer:
+            del self._open[key]

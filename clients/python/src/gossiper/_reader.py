@@ -12,6 +12,7 @@ from ._arguments import segment
 from ._cursors import MessageCursor, Progress
 from ._errors import GossiperError, RefusedError, keeping_doubt, log
 from ._nodes import EVENTS, Nodes, Request
+from ._tasks import Shared
 
 # Seconds between acknowledgements while messages are waiting. It is a guess.
 INTERVAL = 1.0
@@ -49,7 +50,7 @@ class Reader:
         self._round_trip = 0.0
         """How long the last automatic acknowledgement has held up delivery."""
         self._sending = asyncio.Lock()
-        self._next_round: asyncio.Task[None] | None = None
+        self._next_round: Shared[None] | None = None
 
     @property
     def is_due(self) -> bool:
@@ -129,12 +130,16 @@ class Reader:
             self._round_trip = self._last_attempt - began
 
     async def confirm(self) -> None:
-        """Each acknowledgement is a write to the cluster, so concurrent calls share one."""
-        if self._next_round is None:
-            self._next_round = asyncio.create_task(self._send_round())
-            # All callers may be cancelled, and then no task retrieves the error.
-            self._next_round.add_done_callback(lambda it: it.cancelled() or it.exception())
-        await asyncio.shield(self._next_round)
+        """Each acknowledgement is a write to the cluster, so concurrent calls share one.
+
+        If all of them are cancelled, the acknowledgement stays pending.
+        """
+        self._next_round = self._next_round or Shared(self._send_round(), self._forget)
+        await self._next_round.result()
+
+    def _forget(self, round: Shared[None]) -> None:
+        if self._next_round is round:
+            self._next_round = None
 
     async def _send_round(self) -> None:
         async with self._sending:

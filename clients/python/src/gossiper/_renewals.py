@@ -9,8 +9,8 @@ from dataclasses import dataclass
 class Lane:
     """A queue for the writes of holds. An attempt's time begins only with its turn.
 
-    httpcore scans all its connections for each request. Without a limit, a backlog would make
-    each renewal slower, and so keep growing.
+    Without a limit, each renewal of a backlog would open a connection. That would make the
+    renewals slower, so the backlog would keep growing.
     """
 
     turns: asyncio.Semaphore
@@ -24,6 +24,8 @@ class Renewals:
     def __init__(self, max_requests: int) -> None:
         self.failing: set[object] = set()
         """The holds whose last renewal found no node. An outage lasts while there are any."""
+        self.removals: dict[str, asyncio.Task[None]] = {}
+        """By path, the closings of holds that were cancelled while they opened."""
         self._max_requests = max_requests
         self._lanes: dict[int, Lane] = {}
 

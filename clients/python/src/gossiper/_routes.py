@@ -44,7 +44,7 @@ class Routes:
         self._ca = _read_ca(self._ca_file) if self._ca_file else None
         self._verify, self._trust_env = verify, trust_env
         self.proxies = {url: proxy_for(url) if trust_env else None for url in self.logins}
-        self._tls = self._new_tls()
+        self._tls, self._tls_class = self._new_tls(), ssl.SSLContext
         for url, proxy in self.proxies.items():
             if ca_file is not None and url.startswith("http:"):
                 log.warning("%s doesn't use TLS, although ca_file is set: write https://", url)
@@ -74,15 +74,18 @@ class Routes:
                 self._tls, self._ca = _trusting(ca), ca
 
     def new_client(self, proxy: Proxy | None) -> httpx.AsyncClient:
-        if type(self._tls) is not ssl.SSLContext:
-            # gevent may have replaced that class since, and httpx 0.27 refuses the old one.
-            self._tls = self._new_tls()
-        transport = Transport(lambda: self._tls, proxy)
+        transport = Transport(self._current_tls, proxy)
         return httpx.AsyncClient(timeout=None, transport=transport, trust_env=False)
 
     def describe(self, url: str) -> str:
         proxy = self.proxies[url]
         return url if proxy is None else f"{url} (through {proxy})"
+
+    def _current_tls(self) -> ssl.SSLContext:
+        if self._tls_class is not ssl.SSLContext:
+            # gevent has replaced that class since, and httpx 0.27 refuses the old one.
+            self._tls, self._tls_class = self._new_tls(), ssl.SSLContext
+        return self._tls
 
     def _new_tls(self) -> ssl.SSLContext:
         if self._ca is not None:

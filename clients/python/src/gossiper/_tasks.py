@@ -2,17 +2,42 @@
 
 import asyncio
 import math
-from typing import Any
+from collections.abc import Callable, Coroutine
+from typing import Any, Generic, Self, TypeVar
 
 import anyio
 
 from . import _clock
+
+T = TypeVar("T")
 
 # A task gets this many seconds to clean up.
 CANCEL_AGAIN_AFTER = 0.1
 
 # An event loop keeps only weak references to its tasks.
 _finishing: set[asyncio.Future[None]] = set()
+
+
+class Shared(Generic[T]):
+    """A task for whose result several callers wait. It is cancelled with its last caller.
+
+    `on_left` is called when the last caller leaves. No further caller may join afterwards.
+    """
+
+    def __init__(self, work: Coroutine[Any, Any, T], on_left: Callable[[Self], None]) -> None:
+        self._task, self._on_left = asyncio.create_task(work), on_left
+        self._callers = 0
+
+    async def result(self) -> T:
+        self._callers += 1
+        try:
+            await asyncio.wait([self._task])
+            return self._task.result()
+        finally:
+            self._callers -= 1
+            if not self._callers:
+                self._on_left(self)
+                await cancel(self._task)
 
 
 async def finish(closing: asyncio.Future[None], patience: float) -> None:
@@ -22,11 +47,16 @@ async def finish(closing: asyncio.Future[None], patience: float) -> None:
     cancellation waits for up to `patience` seconds, since the event loop may end soon afterwards.
     asyncio cancels only once, so its cancellation ends the wait at once, as a second Ctrl-C should.
     """
+    await wait_shielded(closing, patience)
+    await asyncio.shield(closing)
+
+
+async def wait_shielded(closing: asyncio.Future[None], patience: float) -> None:
+    """Waits for up to `patience` seconds, despite anyio's cancellation. The task then goes on."""
     _finishing.add(closing)
     closing.add_done_callback(_finishing.discard)
     with anyio.CancelScope(shield=True):
         await asyncio.wait([closing], timeout=patience)
-    await asyncio.shield(closing)
 
 
 async def cancel(*tasks: asyncio.Task[Any]) -> None:

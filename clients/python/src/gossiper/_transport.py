@@ -13,6 +13,7 @@ from typing import Any, cast
 import h11
 import httpx
 
+from ._links import Links, dropped_by
 from ._proxies import Proxy
 
 # The name of an extension. A request with it asks for a `Body`, and its response may have that.
@@ -30,6 +31,8 @@ class Body(asyncio.Protocol, httpx.AsyncByteStream):
         self.absorb: Callable[[], bool] = lambda: False
         """Takes a heartbeat while the reader waits, or returns `False` to pass it on."""
         self._http = h11.Connection(h11.CLIENT)
+        self._transport: asyncio.Transport
+        self._is_connected = False
         self._received: deque[bytes] = deque()
         self._news = asyncio.Event()
         self._is_between_chunks = False
@@ -37,6 +40,7 @@ class Body(asyncio.Protocol, httpx.AsyncByteStream):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
+        self._is_connected = True
 
     def data_received(self, data: bytes) -> None:
         is_heartbeat = self._is_between_chunks and data == FRAMED_HEARTBEAT
@@ -67,7 +71,8 @@ class Body(asyncio.Protocol, httpx.AsyncByteStream):
             yield bytes(event.data)
 
     async def aclose(self) -> None:
-        self._transport.abort()
+        if self._is_connected:
+            self._transport.abort()
 
     def _pass_on(self, data: bytes) -> None:
         self._received.append(data)
@@ -95,12 +100,11 @@ class Transport(httpx.AsyncBaseTransport):
 
     def __init__(self, tls: Callable[[], ssl.SSLContext], proxy: Proxy | None) -> None:
         self._tls, self._proxy = tls, proxy
-        self._pools: dict[ssl.SSLContext, httpx.AsyncHTTPTransport] = {}
-        self._pool()
+        self._links = Links(tls, proxy)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         if self._proxy or not request.extensions.get(LIGHT):
-            return await self._pool().handle_async_request(request)
+            return await self._links.send(request)
         url, is_secure = request.url, request.url.scheme == "https"
         loop = asyncio.get_running_loop()
         # uvloop lacks this option, and tries one address after another.
@@ -108,28 +112,16 @@ class Transport(httpx.AsyncBaseTransport):
         options: dict[str, Any] = (
             {"happy_eyeballs_delay": NEXT_ADDRESS_AFTER} if is_standard else {}
         )
-        _, body = await loop.create_connection(
-            Body,
-            url.raw_host.decode(),
-            url.port or (443 if is_secure else 80),
-            ssl=self._tls() if is_secure else None,
-            **options,
-        )
+        host, port = url.raw_host.decode(), url.port or (443 if is_secure else 80)
+        body, tls = Body(), self._tls() if is_secure else None
         try:
+            await loop.create_connection(lambda: body, host, port, ssl=tls, **options)
             return await body.exchange(request)
-        except BaseException:
+        except BaseException as error:
+            if socket := dropped_by(error, "staggered_race", "winner_result"):
+                socket.close()
             await body.aclose()
             raise
 
     async def aclose(self) -> None:
-        for pool in list(self._pools.values()):
-            await pool.aclose()
-
-    def _pool(self) -> httpx.AsyncHTTPTransport:
-        if (tls := self._tls()) not in self._pools:
-            self._pools[tls] = httpx.AsyncHTTPTransport(
-                verify=tls,
-                limits=httpx.Limits(max_connections=None),
-                proxy=None if self._proxy is None else httpx.Proxy(self._proxy.url),
-            )
-        return self._pools[tls]
+        await self._links.aclose()
