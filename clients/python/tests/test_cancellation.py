@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import signal
 from contextlib import suppress
 
 import anyio
@@ -134,5 +135,64 @@ def test_a_cancelled_request_leaves_no_connection(cluster, call, urls):
         for each in writers + servers:
             each.close()
         assert left == 0
+
+    asyncio.run(main())
+
+
+def test_a_hold_at_a_hung_node_keeps_its_deadline_and_spares_the_next_hold(cluster, monkeypatch):
+    monkeypatch.setattr("gossiper._hold.UNDO_PATIENCE", 0.01)
+    node = cluster.node(program=NEWEST)
+
+    async def main():
+        async with Gossiper(node.url, timeout=120) as gossiper:
+            topic = gossiper.topic("t")
+            node.pause()
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(topic.hold("k", "first", ttl=6000), 0.1)
+            second = asyncio.ensure_future(topic.hold("k", "second", ttl=6000))
+            node.process.send_signal(signal.SIGCONT)
+            await second
+            assert await topic.get("k") == "second"
+            assert not (await gossiper._nodes.pools.current()).renewals.removals
+
+    asyncio.run(main())
+
+
+def test_a_cancelled_hold_that_has_stored_nothing_removes_nothing(cluster):
+    node = cluster.node(program=NEWEST)
+    cluster.client(node).topic("t").set("k", "another program's")
+
+    async def main():
+        async with Gossiper(node.url, max_requests=1, timeout=120) as gossiper:
+            topic = gossiper.topic("t")
+            lane = (await gossiper._nodes.pools.current()).renewals.lane(100)
+            async with lane.turns:
+                opening = asyncio.create_task(topic.hold("k", "v", ttl=600).__aenter__())
+                for _ in range(5):
+                    await asyncio.sleep(0)
+                opening.cancel()
+                await asyncio.sleep(0)
+                await asyncio.sleep(0)
+            await asyncio.wait([opening])
+            assert await topic.get("k") == "another program's"
+
+    asyncio.run(main())
+
+
+def test_a_cancelled_confirm_ends_its_request_and_stays_pending(cluster):
+    node = cluster.node(program=NEWEST)
+
+    async def main():
+        async with Gossiper(node.url, timeout=120) as gossiper:
+            await gossiper.topic("t").publish_batch(["0", "1"])
+            async with gossiper.messages("t", reader="r") as messages:
+                await anext(messages)
+                node.pause()
+                with pytest.raises(TimeoutError):
+                    await asyncio.wait_for(messages.confirm(), 0.05)
+                left = [it.get_coro().__qualname__ for it in asyncio.all_tasks()]
+                node.process.send_signal(signal.SIGCONT)
+                assert "Reader._send_round" not in left
+            assert (await anext(gossiper.messages("t", reader="r"))).text == "1"
 
     asyncio.run(main())

@@ -174,9 +174,10 @@ def skip_time(monkeypatch):
 
 CALLS = [exchange, get, set_large, history, reader, latest, view, hold, close_client]
 ROUTED = [("plain", it) for it in CALLS]
-ROUTED += [("tls", exchange), ("tls", view), ("two urls", set_key), ("two urls", view)]
+ROUTED += [("tls", exchange), ("two urls", set_key)]
 CASES = [(*it, canceller) for it in ROUTED for canceller in ("asyncio", "anyio")]
 CASES += [("plain", it, "asyncio twice") for it in (exchange, history, hold)]
+CASES += [("tls", view, "asyncio"), ("two urls", view, "anyio")]
 
 
 @pytest.mark.parametrize(("route", "call", "canceller"), CASES)

@@ -1,12 +1,13 @@
 """The view of the blocking client. Each forked child follows the keys again by itself."""
 
+import asyncio
 import inspect
 import os
 from collections.abc import Callable
 from typing import Self
 
 from ._errors import log
-from ._follower import Follower
+from ._follower import FAILURE_PAUSE, Follower
 from ._models import Change
 from ._runs import Run
 from ._threads import expects_gevent, start_thread
@@ -26,6 +27,7 @@ class View(BaseView):
         self._runs = [Run(follower, owner)]
         """The last one belongs to this process. Collecting a parent's would disturb its sockets."""
         self._is_calling = False
+        self._retry: asyncio.TimerHandle | None = None
         self._spawn: Callable[[Callable[[], None]], None] = start_thread
         follower.notify = self._notify
 
@@ -66,7 +68,7 @@ class View(BaseView):
 
     def _resume(self) -> None:
         self._runs.append(run := Run(self._follower.forked(), self._owner))
-        self._follower, self._is_calling = run.follower, False
+        self._follower, self._is_calling, self._retry = run.follower, False, None
         if self._callbacks:
             self._choose_spawn()
         run.resume()
@@ -87,9 +89,17 @@ class View(BaseView):
         if not was_calling:
             try:
                 self._spawn(lambda: self._call_back(run))
-            except RuntimeError:  # The next change tries again.
+            except Exception:
                 self._is_calling = False
-                raise
+                log.exception("can't start a thread for a view's callbacks; retrying")
+                self._retry = self._retry or asyncio.get_running_loop().call_later(
+                    FAILURE_PAUSE, self._notify_again
+                )
+
+    def _notify_again(self) -> None:
+        self._retry = None
+        if not self._is_closed:
+            self._notify([])
 
     def _call_back(self, run: Run) -> None:
         # A greenlet also continues in the child of a fork, which has another `Run`.

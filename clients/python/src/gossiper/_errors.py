@@ -51,6 +51,14 @@ class UnavailableError(GossiperError):
     """If a write has failed, this key makes it safe to try again."""
 
 
+def warn_of(error: Exception, text: str, *arguments: object) -> None:
+    """Logs a failure that the client outlasts. An unexpected exception also gets its traceback."""
+    if isinstance(error, GossiperError):
+        log.warning(text, *arguments)
+    else:
+        log.error(text, *arguments, exc_info=error)
+
+
 @contextmanager
 def keeping_doubt(earlier: GossiperError) -> Iterator[None]:
     """Wraps another way to make a write that has failed. Its error gets the `earlier` doubt."""

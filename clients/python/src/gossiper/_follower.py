@@ -4,12 +4,11 @@ import asyncio
 import math
 import time
 from collections.abc import Callable
-from contextlib import suppress
 
 from . import _clock
 from ._cache import Cache
 from ._cursors import Event
-from ._errors import GossiperError, UnavailableError, log
+from ._errors import UnavailableError, log
 from ._models import Change
 from ._nodes import Nodes
 from ._replica import Memory, Replica
@@ -20,6 +19,8 @@ from ._watch import SILENCE, Watch
 SAVE_PAUSE = 0.25
 # Without renewals, the file is written after this part of the shortest TTL, which it may then lack.
 REFRESH_SHARE = 0.1
+# After an unexpected exception, the view waits these seconds before it tries again.
+FAILURE_PAUSE = 1.0
 
 
 class Follower:
@@ -111,30 +112,37 @@ class Follower:
         self._watch.outlasts_refusals = True
         self._watch.outage.has_begun = True
         while True:
-            is_saving = self._saving is not None and not self._saving.done()
-            is_busy = self._must_save or is_saving
-            self._watch.rests_until = -math.inf if is_busy else self._next_refresh
             try:
-                await self._step()
+                await self._advance()
             except Exception:
                 self._is_current = False
-                with suppress(GossiperError):
-                    self._nodes.pools.check_open()
-                    log.exception("a view has failed; reconnecting")
-                    await self._watch.close()
-                    self._replica.handle(Event("", "lost", None), _clock.now())
-                    await asyncio.sleep(1)
-                    continue
-                return
-            is_idle = self._saving is None or self._saving.done()
-            if self._must_save and is_idle and _clock.now() >= self._next_save:
-                self._saving = asyncio.create_task(self._save())
+                if self._nodes.pools.is_closed:
+                    return
+                log.exception("a view has failed; reconnecting")
+                await self._reset()
+                await asyncio.sleep(FAILURE_PAUSE)
 
     async def close(self) -> None:
         self._is_current = False
         self._is_saved &= self._next_refresh == math.inf
         await self._watch.close()
         await self._save_now()
+
+    async def _reset(self) -> None:
+        try:
+            await self._watch.close()
+            self._replica.handle(Event("", "lost", None), _clock.now())
+        except Exception:
+            log.exception("a view has failed again while it disconnected")
+
+    async def _advance(self) -> None:
+        is_saving = self._saving is not None and not self._saving.done()
+        is_busy = self._must_save or is_saving
+        self._watch.rests_until = -math.inf if is_busy else self._next_refresh
+        await self._step()
+        is_idle = self._saving is None or self._saving.done()
+        if self._must_save and is_idle and _clock.now() >= self._next_save:
+            self._saving = asyncio.create_task(self._save())
 
     def _adopt(self, memory: Memory) -> None:
         old = self._replica
@@ -215,9 +223,11 @@ class Follower:
             before = time.thread_time()
             return cache.save(memory), time.thread_time() - before
 
-        is_saved = False
+        is_saved, cost = False, 0.0
         try:
             is_saved, cost = await in_thread(save)
+        except Exception:
+            log.exception("can't write a view's cache file; retrying")
         finally:
             self._is_saved &= is_saved
         # A large view spends at most a tenth of a core on the file. Waiting for the disk doesn't

@@ -10,7 +10,7 @@ import httpx
 
 from . import _clock
 from ._arguments import duration
-from ._errors import GossiperError, RefusedError, UnavailableError, log
+from ._errors import GossiperError, RefusedError, UnavailableError, log, warn_of
 from ._failures import is_untrusted
 from ._nodes import Nodes, Request, backoff
 from ._pools import Pool
@@ -146,10 +146,10 @@ class Hold:
                 if not failing:
                     log.warning("can't renew the key %r: %s; retrying", self.key, error)
                 failing.add(self)
-            except GossiperError as error:
+            except Exception as error:
                 failing.discard(self)
                 if failures == 0 and not self._stop.is_set():
-                    log.warning("can't renew the key %r: %s; retrying", self.key, error)
+                    warn_of(error, "can't renew the key %r: %s; retrying", self.key, error)
                 failures += 1
 
     async def _renew(self) -> None:
@@ -234,8 +234,8 @@ class Hold:
             # If this hold has stored nothing, a value of the key is another program's.
             if self._renewed_at > -math.inf or self._is_in_doubt:
                 await self._write(self._removal)
-        except GossiperError as error:
-            log.warning("can't remove the key %r, so it will expire: %s", self.key, error)
+        except Exception as error:
+            warn_of(error, "can't remove the key %r, so it will expire: %s", self.key, error)
         finally:
             self._pool.renewals.failing.discard(self)
             self._pool.residents.pop(id(self), None)

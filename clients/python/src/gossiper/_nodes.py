@@ -428,6 +428,9 @@ class Nodes:
         except (httpx.RequestError, OSError, RuntimeError):
             # A client that was closed meanwhile raises `RuntimeError`.
             return False
+        except Exception:
+            log.exception("can't ask %s for its status", url)
+            return False
         return True
 
     async def request(

@@ -106,6 +106,10 @@ class Pools:
         self._pools: dict[Home, Pool] = {}
         self._is_closed = False
 
+    @property
+    def is_closed(self) -> bool:
+        return self._is_closed
+
     def check_open(self) -> None:
         if self._is_closed:
             raise GossiperError("the client is closed")

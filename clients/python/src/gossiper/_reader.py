@@ -10,7 +10,7 @@ from typing import Any
 from . import _clock
 from ._arguments import segment
 from ._cursors import MessageCursor, Progress
-from ._errors import GossiperError, RefusedError, keeping_doubt, log
+from ._errors import GossiperError, RefusedError, keeping_doubt, log, warn_of
 from ._nodes import EVENTS, Nodes, Request
 from ._tasks import Shared
 
@@ -121,10 +121,10 @@ class Reader:
         began, was_pending = _clock.now(), self.is_pending
         try:
             await self._send(RETRY_FOR)
-        except GossiperError as error:
-            if not self._nodes.may_pass(error):
+        except Exception as error:
+            if isinstance(error, GossiperError) and not self._nodes.may_pass(error):
                 raise
-            log.warning("can't confirm for the reader %s: %s", self._name, error)
+            warn_of(error, "can't confirm for the reader %s: %s", self._name, error)
         self._last_attempt = _clock.now()
         if was_pending:
             self._round_trip = self._last_attempt - began

@@ -2,13 +2,12 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from contextlib import suppress
 from typing import Any
 
 import httpx
 
 from . import _clock
-from ._errors import GossiperError
+from ._errors import GossiperError, log
 from ._status import Status
 from ._tasks import cancel
 
@@ -67,7 +66,11 @@ class Search:
             await cancel(*waiting)
 
     async def _check(self, url: str) -> None:
-        with suppress(GossiperError):
+        try:
             if Status.of(await self._ask(url)).is_caught_up_with_others and not self.has_found:
                 self.has_found = True
                 self._on_found(url)
+        except GossiperError:
+            pass
+        except Exception:
+            log.exception("can't ask %s for its status", url)

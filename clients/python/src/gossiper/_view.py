@@ -165,7 +165,10 @@ class View(BaseView):
                 try:
                     if inspect.isawaitable(result := callback(change)):
                         await result
-                except Exception:
+                except (Exception, asyncio.CancelledError):
+                    # A callback also raises `CancelledError` if it awaits a cancelled task.
+                    if self._calling and self._calling.cancelling():
+                        raise
                     log.exception("a view's callback has failed for the key %r", change.key)
 
 

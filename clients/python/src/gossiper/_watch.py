@@ -275,6 +275,9 @@ class Watch:
                     else:
                         # If no node is better, the stream meets this error, too, and reports it.
                         answers[url] = WORST
+                except Exception:
+                    log.exception("can't ask %s for its status", url)
+                    answers[url] = WORST
                 news.set()
                 failures += 1
                 await pause(failures)
