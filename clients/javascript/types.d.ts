@@ -251,6 +251,16 @@ export interface Subscription<T> extends AsyncIterable<T> {
   close(): Promise<void>;
 }
 
+/** The stored messages. The loop ends after the last one. */
+export interface MessageHistory extends Subscription<Message> {
+  /**
+   * Whether messages may have expired after the last one that was delivered. Check it after the
+   * loop, because no message's `afterGap` shows such a gap.
+   */
+  readonly hasTrailingGap: boolean;
+  ready(): Promise<MessageHistory>;
+}
+
 /** The value of each key, and then the changes. */
 export interface Latest extends Subscription<Change> {
   /** Whether the changes so far were all that a caught-up node had sent. */
@@ -298,7 +308,7 @@ export interface Topic {
   /** Follows the topic, by default from now on. */
   messages(options?: MessagesOptions): Subscription<Message>;
   /** Yields the stored messages, and then ends. */
-  history(options?: HistoryOptions): Subscription<Message>;
+  history(options?: HistoryOptions): MessageHistory;
   /** Yields the value of each key, and then the changes. */
   latest(options?: PrefixOptions): Latest;
 }
@@ -310,7 +320,7 @@ export class Gossiper {
   topic(name: string): Topic;
   /** Like {@link Topic.messages}, for patterns such as `orders.*` and `config.>`. */
   messages(patterns: string | readonly string[], options?: MessagesOptions): Subscription<Message>;
-  history(patterns: string | readonly string[], options?: HistoryOptions): Subscription<Message>;
+  history(patterns: string | readonly string[], options?: HistoryOptions): MessageHistory;
   latest(patterns: string | readonly string[], options?: PrefixOptions): Latest;
   members(options?: Abortable): Promise<Member[]>;
   /** Makes the cluster forget a reader and its position. */

@@ -7,10 +7,11 @@ import { Seen } from "./seen.js";
 /** @typedef {{ id: string, kind: string, data: any }} Event */
 
 export class MessageCursor {
+  /** A notice of a gap has come, and no message has carried it to the application yet. */
+  hasTrailingGap = false;
   #reader;
   #warn;
   #seen = new Seen();
-  #afterGap = false;
 
   /**
    * @param {string[]} patterns @param {string} since
@@ -45,7 +46,7 @@ export class MessageCursor {
     this.progress = { count, exact: id, portable };
     if (kind === "truncated") {
       this.#warn(`messages of ${this.patterns.join(", ")} may have expired unread`);
-      this.#afterGap = true;
+      this.hasTrailingGap = true;
     }
     if (kind !== "message") return [];
     const message = {
@@ -57,11 +58,11 @@ export class MessageCursor {
       time: new Date(data.time_ms),
       key: data.key,
       removed: data.removed ?? false,
-      afterGap: this.#afterGap,
+      afterGap: this.hasTrailingGap,
       position: portable,
     };
     if (!this.#seen.add(message, data.request)) return [];
-    this.#afterGap = false;
+    this.hasTrailingGap = false;
     return [message];
   }
 }

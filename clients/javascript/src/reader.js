@@ -100,7 +100,8 @@ export class Reader {
         );
       }
     }
-    this.#beforeEvent = this.#cursor.progress;
+    // The notice belongs to the next message. If that is delivered again, so must the notice be.
+    if (!this.#cursor.hasTrailingGap) this.#beforeEvent = this.#cursor.progress;
   }
 
   /** @param {Message[]} messages */

@@ -16,6 +16,7 @@ const NODE_STREAMS =
 export class Subscription {
   #nodes;
   #active;
+  #cursor;
   #stream;
   #reader;
   #signal;
@@ -37,9 +38,14 @@ export class Subscription {
     this.#nodes = nodes;
     this.#active = active;
     this.#stream = new Stream(nodes, cursor, isHistory ? nodes.retryFor : Infinity);
+    this.#cursor = cursor;
     this.#reader = reader;
     this.#signal = signal;
     this.#items = this.#deliver(cursor, isHistory);
+  }
+
+  get hasTrailingGap() {
+    return this.#cursor.hasTrailingGap;
   }
 
   [Symbol.asyncIterator]() {

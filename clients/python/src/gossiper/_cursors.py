@@ -25,6 +25,9 @@ class Progress(NamedTuple):
 
 
 class Cursor(Protocol[T]):
+    has_trailing_gap: bool
+    """A notice of a gap has come, and no item has carried it to the application yet."""
+
     def handle(self, event: Event) -> list[T]:
         """Returns the items to deliver."""
 
@@ -39,7 +42,7 @@ class MessageCursor:
         self.progress = Progress(0, "", since)
         self._reader = reader
         self._seen = Seen()
-        self._after_gap = False
+        self.has_trailing_gap = False
 
     def begin(self) -> dict[str, Any]:
         """Returns the query of a new connection."""
@@ -57,10 +60,10 @@ class MessageCursor:
         self.progress = Progress(count + (event.kind == "message"), event.id, portable)
         if event.kind == "truncated":
             log.warning("messages of %s may have expired unread", ", ".join(self.patterns))
-            self._after_gap = True
+            self.has_trailing_gap = True
         elif event.kind == "message":
-            message = message_of(event.data, portable, self._after_gap)
+            message = message_of(event.data, portable, self.has_trailing_gap)
             if self._seen.add(message, event.data.get("request")):
-                self._after_gap = False
+                self.has_trailing_gap = False
                 return [message]
         return []

@@ -17,6 +17,7 @@ class LatestCursor:
     """Delivers only the updates that change a value."""
 
     def __init__(self, replica: Replica) -> None:
+        self.has_trailing_gap = False
         self._replica = replica
         self._values: dict[Name, bytes] = {}
 

@@ -82,7 +82,9 @@ class Reader:
                     self._name,
                     UNHANDLED_MAX,
                 )
-        self._before_event = self._cursor.progress
+        # The notice belongs to the next message. If that is delivered again, so must the notice be.
+        if not self._cursor.has_trailing_gap:
+            self._before_event = self._cursor.progress
 
     def mark_handled(self, ids: Iterable[str]) -> None:
         for id in ids:

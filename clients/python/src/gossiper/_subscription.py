@@ -47,6 +47,14 @@ class Subscription(Generic[T]):
         self._io: asyncio.Task[None] | None = None
         self._closing: asyncio.Task[None] | None = None
 
+    @property
+    def has_trailing_gap(self) -> bool:
+        """Whether messages may have expired after the last one that was delivered.
+
+        Check it after `history()` has ended, because no message's `after_gap` shows such a gap.
+        """
+        return self._cursor.has_trailing_gap
+
     async def __aenter__(self) -> Self:
         self._check_home()
         self._is_entered = True

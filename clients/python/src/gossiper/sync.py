@@ -31,6 +31,14 @@ class Subscription(Generic[T]):
     def __init__(self, loop: Loop, inner: _subscription.Subscription[T]) -> None:
         self._loop, self._inner = loop, inner
 
+    @property
+    def has_trailing_gap(self) -> bool:
+        """Whether messages may have expired after the last one that was delivered.
+
+        Check it after `history()` has ended, because no message's `after_gap` shows such a gap.
+        """
+        return self._inner.has_trailing_gap
+
     def __enter__(self) -> Self:
         self._loop.run(self._inner.__aenter__)
         return self
