@@ -3,18 +3,24 @@
 // From Node 26 on, `fetch` offers HTTP/2. Aborting a request then ends only its stream, so each
 // retry would use the same connection, even if that has gone silent.
 
-// The dispatcher of undici 8, on which that `fetch` is built. A program may replace it, as for a
-// proxy or a mock, so requests still go through it.
-const DISPATCHER = Symbol.for("undici.globalDispatcher.2");
+// undici keeps a global dispatcher for each of its two interfaces. A program may replace these
+// dispatchers, as for a proxy or a mock, so requests still go through them.
+const CURRENT = Symbol.for("undici.globalDispatcher.2");
+// The `fetch` of undici 7 and earlier needs this one, and offers no HTTP/2 by itself.
+const LEGACY = Symbol.for("undici.globalDispatcher.1");
 const globals = /** @type {any} */ (globalThis);
 
 const dispatcher = {
   get isMockActive() {
-    return globals[DISPATCHER].isMockActive;
+    return globals[CURRENT].isMockActive || globals[LEGACY]?.isMockActive;
   },
-  /** @param {object} options @param {unknown} handler */
+  /**
+   * A program may have replaced `fetch`, so only the handler shows which undici is calling.
+   * @param {object} options @param {{ onRequestStart?: unknown }} handler
+   */
   dispatch(options, handler) {
-    const target = globals[DISPATCHER];
+    if (!handler.onRequestStart) return globals[LEGACY].dispatch(options, handler);
+    const target = globals[CURRENT];
     // Some versions of undici's MockAgent miss a request with `allowH2: false`, and really send it.
     return target.dispatch(target.isMockActive ? options : { ...options, allowH2: false }, handler);
   },
@@ -22,9 +28,12 @@ const dispatcher = {
 
 /** @param {string} url @param {RequestInit} request */
 export function fetchWithHttp1(url, request) {
-  const hasUndici8 = parseInt(globals.process?.versions?.undici) >= 8;
-  // Node loads undici, which sets the dispatcher, when a class such as `Response` is first read.
-  const isNeeded =
-    hasUndici8 && url.startsWith("https:") && globals.Response && globals[DISPATCHER];
+  const isNeeded = url.startsWith("https:") && hasUndici8();
   return fetch(url, isNeeded ? /** @type {RequestInit} */ ({ ...request, dispatcher }) : request);
+}
+
+/** undici 8 can come with Node or from npm. undici 7 puts the same dispatcher in both places. */
+function hasUndici8() {
+  // Node loads undici, which sets the dispatchers, when a class such as `Response` is first read.
+  return globals.Response && globals[CURRENT] && globals[CURRENT] !== globals[LEGACY];
 }

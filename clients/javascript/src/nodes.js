@@ -1,5 +1,6 @@
 // Sends requests to one node until it fails or is isolated, and then to another.
 
+import { readerOf } from "./bodies.js";
 import { KNOWN_FOR, REFUSED, choose } from "./choice.js";
 import { Credentials } from "./credentials.js";
 import { addDoubt } from "./doubt.js";
@@ -418,10 +419,13 @@ export class Nodes {
     const seen = { isWrite: false, isBatch: request.isBatch ?? false, isPage: false };
     const exchange = async (/** @type {AbortSignal} */ signal) => {
       seen.isWrite = method !== "GET";
+      // Unlike the attempt's signal, this can still end a stream that has opened.
+      const stop = new AbortController();
+      onAbort(signal, () => stop.abort());
       let answer = this.#fetch(url + path + search(query), {
         method,
         body,
-        signal,
+        signal: stop.signal,
         headers: { ...this.#credentials.headers, ...encoding, ...headers },
         // Following a redirect can turn a POST into a GET, which would look like a success.
         redirect: "manual",
@@ -434,7 +438,7 @@ export class Nodes {
         answer = vigil.wait(answer, this.#probeOf(url), others);
       }
       seen.response = await answer;
-      return this.#read(url, request, seen.response, vigil, seen);
+      return this.#read(url, request, seen.response, vigil, seen, stop);
     };
     try {
       return await this.attempt(url, timeout + wait, request.signal, exchange, 0, silence);
@@ -447,18 +451,19 @@ export class Nodes {
   /**
    * Throws unless the response is a node's success.
    * @param {string} url @param {Request} request @param {Response} response @param {Vigil} vigil
-   * @param {Exchange} seen @returns {Promise<Answer>}
+   * @param {Exchange} seen @param {AbortController} stop @returns {Promise<Answer>}
    */
-  async #read(url, request, response, vigil, seen) {
+  async #read(url, request, response, vigil, seen, stop) {
     const { expects = JSON_TYPE, field } = request;
     const { ok, status, headers } = response;
+    const reader = readerOf(response, stop);
     const page = () => {
       this.avoid(url);
       seen.isPage = true;
       return errorOf(url, response);
     };
     if (!ok) {
-      const refusal = await vigil.read(response).then(parse, () => undefined);
+      const refusal = await vigil.read(response, reader).then(parse, () => undefined);
       const [reason, code] = [refusal?.error, codeOf(refusal)];
       if (typeof reason !== "string") throw page();
       this.#observe(url, headers);
@@ -469,11 +474,11 @@ export class Nodes {
     }
     const type = headers.get("content-type")?.toLowerCase() ?? "";
     if (expects ? !type.startsWith(expects) : status !== 204) {
-      response.body?.cancel().catch(() => {});
+      reader?.cancel().catch(() => {});
       throw page();
     }
     /** @type {any} */
-    let body = expects === EVENTS ? response.body?.getReader() : await vigil.read(response);
+    let body = expects === EVENTS ? reader : await vigil.read(response, reader);
     if (expects === JSON_TYPE) {
       body = parse(body);
       // Without a length, only its syntax shows that an answer has broken off.

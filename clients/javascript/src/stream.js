@@ -23,7 +23,7 @@ export class Connection {
   #heardAt = performance.now();
   openedAt = performance.now();
 
-  /** @param {string} url @param {ReadableStreamDefaultReader<Uint8Array>} body */
+  /** @param {string} url @param {import("./bodies.js").BodyReader} body */
   constructor(url, body) {
     this.url = url;
     this.body = body;

@@ -60,12 +60,10 @@ export class Vigil {
 
   /**
    * Reads the body of the answer. That can take any time, as long as it makes progress.
-   * @param {Response} response
+   * @param {Response} response @param {import("./bodies.js").BodyReader | undefined} reader
    */
-  async read(response) {
+  async read(response, reader) {
     this.#hear();
-    // Some replacements of `fetch`, as in React Native, have no streams.
-    const reader = response.body?.getReader?.();
     if (!reader) return new Uint8Array(await response.arrayBuffer());
     const chunks = [];
     for (let next = await reader.read(); !next.done; next = await reader.read()) {

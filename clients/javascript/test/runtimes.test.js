@@ -68,9 +68,8 @@ test("Next.js gets its own signal for a dynamic page back", async (cluster) => {
 test("only a mock gets a request's options unchanged", async () => {
   const program = `
     const { fetchWithHttp1 } = await import("./src/http1.js");
-    Object.defineProperty(process.versions, "undici", { value: "8.0.3" });
     new Response();
-    globalThis.fetch = (url, { dispatcher }) => dispatcher.dispatch({});
+    globalThis.fetch = (url, { dispatcher }) => dispatcher.dispatch({}, { onRequestStart() {} });
     for (const isMockActive of [true, false, undefined]) {
       const dispatch = (options) => console.log(options.allowH2);
       globalThis[Symbol.for("undici.globalDispatcher.2")] = { isMockActive, dispatch };
@@ -78,3 +77,32 @@ test("only a mock gets a request's options unchanged", async () => {
     }`;
   assert.equal(await run(program, { NO_COLOR: "1" }), "undefined\nfalse\nfalse");
 });
+
+for (const name of ["undici", "node-fetch"]) {
+  test(`the client works with the fetch of ${name}`, async (cluster) => {
+    const node = await cluster.tlsNode();
+    // The program only ends if the client has closed its streams.
+    const program = `
+      import assert from "node:assert/strict";
+      import { Gossiper } from "gossiper";
+      new Response();
+      if (!(parseInt(process.versions.undici) >= 8)) {
+        // Like the dispatcher of Node 26, this one refuses the handlers of older versions.
+        Object.defineProperty(process.versions, "undici", { value: "8.0.3" });
+        const dispatch = () => assert.fail("invalid onRequestStart method");
+        globalThis[Symbol.for("undici.globalDispatcher.2")] = { dispatch };
+      }
+      const { default: other } = await import("${name}");
+      globalThis.fetch = other.fetch ?? other;
+      const gossiper = new Gossiper("${node.url}", { retryFor: 0, timeout: 60_000 });
+      const topic = gossiper.topic("t");
+      await topic.set("k", new TextEncoder().encode("€"));
+      const [view, messages] = [await topic.view(), topic.messages({ reader: "r" })];
+      const { value } = await messages.next();
+      await messages.confirm();
+      console.log(await topic.get("k"), view.get("k"), value.text, typeof (await topic.get("no")));
+      await gossiper.close();`;
+    const output = await run(program, { NODE_EXTRA_CA_CERTS: `${cluster.folder}/ca.pem` });
+    assert.equal(output, "€ € € undefined");
+  });
+}
