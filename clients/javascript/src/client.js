@@ -8,6 +8,7 @@ import { OptionChecker } from "./options.js";
 import { Reader } from "./reader.js";
 import { Subscription } from "./subscription.js";
 import { Topic } from "./topic.js";
+import { print } from "./warnings.js";
 
 /** @import * as api from "../types.js" */
 /** @import { Closable } from "./nodes.js" */
@@ -21,7 +22,7 @@ export class Gossiper {
 
   /** @param {string | URL | readonly (string | URL)[]} urls @param {[api.Options?]} rest */
   constructor(urls, ...rest) {
-    const warn = rest[0]?.onWarning ?? ((warning) => console.warn(`gossiper: ${warning}`));
+    const warn = rest[0]?.onWarning ?? print;
     if (typeof warn !== "function") throw new TypeError("onWarning must be a function");
     this.#options = new OptionChecker(warn);
     this.#nodes = new Nodes([urls].flat(), this.#options.check("Gossiper", rest), warn);

@@ -32,7 +32,9 @@ export function codeOf(body) {
 
 /** Node gives the cause of a failed `fetch`. Browsers hide it. @param {any} error */
 export function describe(error) {
-  const reason = (error.cause?.message || error.cause?.code || error.message).trim();
+  const reason = String(
+    error?.cause?.message || error?.cause?.code || error?.message || error,
+  ).trim();
   if (isUntrusted(error) && /unable to|signed certificate/.test(reason)) {
     return `${reason}; for a private CA, pass the option ca`;
   }

@@ -6,6 +6,7 @@ import { GossiperError, RefusedError, UnavailableError } from "./errors.js";
 import { Miss } from "./retries.js";
 import { Alarm, onAbort } from "./signals.js";
 import { isUntrusted } from "./tls.js";
+import { reasonOf } from "./warnings.js";
 
 /** @import * as api from "../types.js" */
 /** @import { Closable, Nodes, Request } from "./nodes.js" */
@@ -122,12 +123,12 @@ export class Hold {
         this.#renewedAt = await this.#write(this.#renewal);
         failures = 0;
         this.#failing.delete(this);
-      } catch (/** @type {any} */ error) {
+      } catch (error) {
         const isOutage = error instanceof UnavailableError;
         const isNews = isOutage ? this.#failing.size === 0 : failures++ === 0;
         if (isOutage) this.#failing.add(this);
         else this.#failing.delete(this);
-        if (isNews) this.#warn("can't renew", `${error.message}; retrying`);
+        if (isNews) this.#warn("can't renew", `${reasonOf(error)}; retrying`);
       }
     }
   }
@@ -175,13 +176,13 @@ export class Hold {
     await this.#keeping;
     this.#failing.delete(this);
     await this.#write(this.#removal).catch((error) => {
-      this.#warn("can't remove", `${error.message}; it will expire`);
+      this.#warn("can't remove", `${reasonOf(error)}; it will expire`);
     });
     this.#active.delete(this);
   }
 
   /** @param {string} problem @param {string} reason */
   #warn(problem, reason) {
-    this.#nodes.warn(`${problem} the key ${JSON.stringify(this.key)}: ${reason}`);
+    this.#nodes.report(`${problem} the key ${JSON.stringify(this.key)}: ${reason}`);
   }
 }

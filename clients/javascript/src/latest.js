@@ -33,7 +33,7 @@ export class Latest {
   constructor(nodes, active, patterns, prefix, signal) {
     this.#active = active;
     this.#signal = signal;
-    this.#replica = new Replica(patterns, prefix, nodes.warn);
+    this.#replica = new Replica(patterns, prefix, nodes.report);
     this.#watch = new Watch(nodes, this.#replica);
   }
 

@@ -16,6 +16,7 @@ import { featuresOf, statusOf } from "./status.js";
 import { isUntrusted } from "./tls.js";
 import { Turns } from "./turns.js";
 import { Vigil } from "./vigil.js";
+import { neverFailing, traceOf } from "./warnings.js";
 
 export const EVENTS = "text/event-stream";
 export const BYTES = "application/octet-stream";
@@ -69,7 +70,7 @@ export class Nodes {
   /** The features in each node's last answer. @type {Map<string, string[]>} */
   features = new Map();
   /** Asks nodes for their status, so that views can choose the most current node. */
-  probes = new Probes((url, signal) => this.send(url, { ...MEMBERS, signal }));
+  probes = new Probes((url, signal) => this.#askForStatus(url, signal));
   #urls;
   #credentials;
   /** @type {Set<AbortController>} */
@@ -105,6 +106,8 @@ export class Nodes {
     this.retryFor = milliseconds("retryFor", options.retryFor ?? 30_000);
     this.idleTimeout = milliseconds("idleTimeout", options.idleTimeout ?? 35_000, 1);
     this.warn = warn;
+    /** Warns from a background task, which must go on even if `onWarning` throws. */
+    this.report = neverFailing(warn);
     const maxRequests = options.maxRequests ?? 32;
     if (!(maxRequests >= 1 && Math.floor(maxRequests) === maxRequests)) {
       throw new TypeError("maxRequests must be a positive integer");
@@ -205,6 +208,20 @@ export class Nodes {
     if (!isCurrent && this.#isolated.has(url)) this.#strand(url);
   }
 
+  /**
+   * Callers take any error for a node's failure, so only this warning shows an unexpected one.
+   * @param {string} url @param {AbortSignal} signal
+   */
+  async #askForStatus(url, signal) {
+    try {
+      return await this.send(url, { ...MEMBERS, signal });
+    } catch (error) {
+      const isExpected = error instanceof GossiperError || signal.aborted;
+      if (!isExpected) this.report(`can't ask ${url} for its status: ${traceOf(error)}`);
+      throw error;
+    }
+  }
+
   /** @param {string} url */
   #strand(url) {
     this.#stranded.set(url, performance.now() + STRANDED_FOR);
@@ -227,7 +244,7 @@ export class Nodes {
     this.#stranded.delete(url);
     if (this.current !== url || better === url) return;
     this.#urls = [better, ...this.#urls.filter((it) => it !== url && it !== better), url];
-    this.warn(`${url} is isolated; moving to ${better}`);
+    this.report(`${url} is isolated; moving to ${better}`);
   }
 
   /** @param {string} url @param {Headers} headers */

@@ -2,8 +2,9 @@
 
 import { keepingDoubt } from "./doubt.js";
 import { segment } from "./encoding.js";
-import { RefusedError, mayPass } from "./errors.js";
+import { GossiperError, RefusedError, mayPass } from "./errors.js";
 import { EVENTS } from "./nodes.js";
+import { reasonOf } from "./warnings.js";
 
 /** @import { Message } from "../types.js" */
 /** @import { MessageCursor } from "./cursors.js" */
@@ -154,8 +155,10 @@ export class Reader {
     try {
       await this.#send({ retryFor: RETRY_FOR, signal });
     } catch (error) {
-      if (!mayPass(error) && !this.#nodes.awaitsToken(error)) throw error;
-      this.#nodes.warn(`can't confirm for the reader ${this.#name}: ${error.message}`);
+      const isFinal =
+        error instanceof GossiperError && !mayPass(error) && !this.#nodes.awaitsToken(error);
+      if (isFinal || (signal?.aborted && error === signal.reason)) throw error;
+      this.#nodes.report(`can't confirm for the reader ${this.#name}: ${reasonOf(error)}`);
     }
     this.#lastAttempt = performance.now();
     if (wasPending) this.#roundTrip = this.#lastAttempt - began;

@@ -72,6 +72,7 @@ export class Outage {
   error;
   #nodes;
   #retryFor;
+  #warn;
   #since = 0;
   #awaitsToken = false;
   /** @type {Set<string>} */
@@ -81,10 +82,11 @@ export class Outage {
   /** The URLs whose last answer in this outage was a page. @type {Set<string>} */
   #pages = new Set();
 
-  /** @param {Nodes} nodes @param {number} retryFor */
-  constructor(nodes, retryFor) {
+  /** @param {Nodes} nodes @param {number} retryFor @param {(warning: string) => void} warn */
+  constructor(nodes, retryFor, warn) {
     this.#nodes = nodes;
     this.#retryFor = retryFor;
+    this.#warn = warn;
   }
 
   get isTotal() {
@@ -128,11 +130,11 @@ export class Outage {
     this.#failed.add(url);
     if (this.#nodes.awaitsToken(error) && !this.#awaitsToken) {
       this.#awaitsToken = true;
-      this.#nodes.warn(`${url}: ${error.message}; waiting for a new token in tokenFile`);
+      this.#warn(`${url}: ${error.message}; waiting for a new token in tokenFile`);
     }
     if (this.failures++ === 0) {
       this.#since = performance.now();
-      this.#nodes.warn(`${error.message}; reconnecting`);
+      this.#warn(`${error.message}; reconnecting`);
       return;
     }
     const isLate = performance.now() - this.#since >= this.#retryFor;
@@ -158,7 +160,7 @@ export class Stream {
   constructor(nodes, cursor, retryFor) {
     this.#nodes = nodes;
     this.#cursor = cursor;
-    this.#outage = new Outage(nodes, retryFor);
+    this.#outage = new Outage(nodes, retryFor, nodes.warn);
   }
 
   /**

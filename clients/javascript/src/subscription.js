@@ -155,7 +155,7 @@ export class Subscription {
 
   async #confirmLast() {
     await this.#reader?.tryConfirm().catch((error) => {
-      this.#nodes.warn(`can't confirm the last messages: ${error.message}`);
+      this.#nodes.report(`can't confirm the last messages: ${error.message}`);
     });
   }
 }

@@ -205,7 +205,7 @@ export class Topic {
     const { cache: file, renewals = true, signal, ...options } = this.#options.check("view", rest);
     if (typeof renewals !== "boolean") throw new TypeError("renewals must be true or false");
     const [nodes, prefix] = [this.#nodes, prefixOf(options.prefix)];
-    const cache = file === undefined ? undefined : new Cache(file, this.name, prefix, nodes.warn);
+    const cache = file === undefined ? undefined : new Cache(file, this.name, prefix, nodes.report);
     return View.open(nodes, this.#active, this.#pattern, { prefix, cache, renewals, signal });
   }
 

@@ -5,6 +5,7 @@ import { GossiperError, UnavailableError } from "./errors.js";
 import { isSameValue } from "./records.js";
 import { Replica } from "./replica.js";
 import { onAbort } from "./signals.js";
+import { traceOf } from "./warnings.js";
 import { SILENCE, Watch } from "./watch.js";
 
 /** @import * as api from "../types.js" */
@@ -17,6 +18,8 @@ const SAVE_PAUSE = 250;
 const REFRESH_SHARE = 0.1;
 // If callbacks fall this far behind, they get only the last change of each key.
 const BACKLOG_MAX = 10_000;
+// After an unexpected exception, the view waits this long before it tries again.
+const FAILURE_PAUSE = 1000;
 
 /** Calls the callbacks one at a time, and waits for those that return a promise. */
 class Callbacks {
@@ -52,9 +55,9 @@ class Callbacks {
         for (const callback of [...this.all]) {
           try {
             await callback(changeOf(data));
-          } catch (/** @type {any} */ error) {
+          } catch (error) {
             const key = JSON.stringify(data.key);
-            this.#warn(`a view's callback has failed for the key ${key}: ${error?.stack ?? error}`);
+            this.#warn(`a view's callback has failed for the key ${key}: ${traceOf(error)}`);
           }
         }
       }
@@ -94,7 +97,7 @@ export class View {
   static async open(nodes, active, pattern, { prefix, cache, renewals, signal }) {
     const memory = await cache?.load();
     nodes.check(signal);
-    const replica = new Replica([pattern], prefix, nodes.warn, memory, renewals);
+    const replica = new Replica([pattern], prefix, nodes.report, memory, renewals);
     const view = new View(nodes, active, replica, cache);
     view.#stopListening = onAbort(signal, () => view.close());
     try {
@@ -119,7 +122,7 @@ export class View {
     this.#cache = cache;
     this.#replica = replica;
     this.#watch = new Watch(nodes, replica);
-    this.#callbacks = new Callbacks(nodes.warn);
+    this.#callbacks = new Callbacks(nodes.report);
     this.#stage([...replica.records.values()].map(({ data }) => data));
   }
 
@@ -217,7 +220,7 @@ export class View {
       if (events.some(({ kind }) => kind === "message")) progressAt = now;
       if (hasCache && (outage.isTotal || now >= progressAt + SILENCE)) {
         const reason = outage.error?.message ?? "no node has sent the values yet";
-        nodes.warn(`${reason}; starting from the cache file`);
+        nodes.report(`${reason}; starting from the cache file`);
         this.#stage(this.#replica.expire(now));
         return this.#publish([...this.#pending.values()]);
       }
@@ -236,15 +239,23 @@ export class View {
     while (!this.#closing) {
       try {
         await this.#step();
-      } catch (/** @type {any} */ error) {
+        const isDue = !this.#saving && !this.#closing && performance.now() >= this.#nextSave;
+        if (isDue && this.#mustSave) this.#save();
+      } catch (error) {
         if (this.#closing) return;
-        this.#nodes.warn(`a view has failed: ${error?.stack ?? error}; reconnecting`);
-        this.#watch.disconnect();
-        this.#replica.handle({ id: "", kind: "lost", data: undefined }, performance.now());
-        await this.#nodes.sleep(1000).catch(() => this.close());
+        this.#nodes.report(`a view has failed: ${traceOf(error)}; reconnecting`);
+        this.#reset();
+        await this.#nodes.sleep(FAILURE_PAUSE).catch(() => this.close());
       }
-      const isDue = !this.#saving && !this.#closing && performance.now() >= this.#nextSave;
-      if (isDue && this.#mustSave) this.#save();
+    }
+  }
+
+  #reset() {
+    try {
+      this.#watch.disconnect();
+      this.#replica.handle({ id: "", kind: "lost", data: undefined }, performance.now());
+    } catch (error) {
+      this.#nodes.report(`a view has failed again while it disconnected: ${traceOf(error)}`);
     }
   }
 

@@ -8,6 +8,7 @@ import { Alarm, onAbort } from "./signals.js";
 import { UNKNOWN, WORST, isBetter, isGood, statusOf, statusOfEvent } from "./status.js";
 import { Connection, Outage } from "./stream.js";
 import { isUntrusted } from "./tls.js";
+import { traceOf } from "./warnings.js";
 
 /** @import { Event } from "./cursors.js" */
 /** @import { Nodes, Request } from "./nodes.js" */
@@ -71,7 +72,7 @@ export class Watch {
     this.#nodes = nodes;
     this.#replica = replica;
     this.#expiries = new ExpiryCheck(nodes);
-    this.outage = new Outage(nodes, Infinity);
+    this.outage = new Outage(nodes, Infinity, nodes.report);
   }
 
   /** Returns within `TICK`. After `close()`, it throws. */
@@ -150,7 +151,7 @@ export class Watch {
 
   /** @param {Connection} connection @param {string} better */
   #move(connection, better) {
-    this.#nodes.warn(`${connection.url} isn't current; moving to ${better}`);
+    this.#nodes.report(`${connection.url} isn't current; moving to ${better}`);
     this.#nodes.avoid(connection.url);
     this.#better = better;
     connection.close();
@@ -185,7 +186,7 @@ export class Watch {
     const passing = new UnavailableError(`${url}: ${error.message}`);
     // An outage warns only of its first failure. After a revocation, that is the stream's end.
     const isNews = this.outage.failures > 0 && !this.#wasRefused;
-    if (isNews) this.#nodes.warn(`${passing.message}; reconnecting`);
+    if (isNews) this.#nodes.report(`${passing.message}; reconnecting`);
     this.#wasRefused = true;
     this.outage.fail(url, passing);
   }
@@ -275,11 +276,16 @@ export class Watch {
     // That usually passes within milliseconds.
     if (this.#status.state === "catching_up") await nodes.sleep(SURVEY, signal);
     for (;;) {
-      const answers = await this.#survey(signal, () => {});
-      const [url, status] = best(answers);
-      const own = (nodes.count > 1 && answers.get(connection.url)) || WORST;
-      if (isBetter(status, own) && isBetter(status, this.#status)) {
-        return this.#move(connection, url);
+      try {
+        const answers = await this.#survey(signal, () => {});
+        const [url, status] = best(answers);
+        const own = (nodes.count > 1 && answers.get(connection.url)) || WORST;
+        if (isBetter(status, own) && isBetter(status, this.#status)) {
+          return this.#move(connection, url);
+        }
+      } catch (error) {
+        nodes.check(signal);
+        nodes.report(`the search for a better node has failed: ${traceOf(error)}; retrying`);
       }
       await nodes.sleep(SURVEY, signal);
     }
