@@ -28,6 +28,12 @@ const NOT_REACHED = 202;
 const failingHolds = new WeakMap();
 
 /**
+ * Each client's closings of holds that are under way, by path.
+ * @type {WeakMap<Nodes, Map<string, Promise<void>>>}
+ */
+const removalsOfHolds = new WeakMap();
+
+/**
  * Renews a key until it is closed, and then removes it. It is no lock.
  *
  * A renewal that stays on one node is repeated at the next, because that node may be cut off.
@@ -39,6 +45,7 @@ export class Hold {
   #active;
   #ttl;
   #failing;
+  #removals;
   /** @type {Request} */
   #renewal;
   /** @type {Request} */
@@ -46,10 +53,10 @@ export class Hold {
   #renewedAt = -Infinity;
   /** An attempt has failed, but a node may have applied it. */
   #isInDoubt = false;
-  #isStopped = false;
+  #stop = new AbortController();
   #alarm = new Alarm();
   #stopListening = () => {};
-  /** @type {Promise<void> | undefined} */
+  /** The first write, or later the renewals. @type {Promise<void> | undefined} */
   #keeping;
   /** @type {Promise<void> | undefined} */
   #closing;
@@ -72,6 +79,8 @@ export class Hold {
     this.#ttl = ttl;
     this.#failing = failingHolds.get(nodes) ?? new Set();
     failingHolds.set(nodes, this.#failing);
+    this.#removals = removalsOfHolds.get(nodes) ?? new Map();
+    removalsOfHolds.set(nodes, this.#removals);
     this.#renewal = { method: "PUT", path, query, body, timeout };
     // With the TTL, nodes forget the removal as soon as they would forget an expiry.
     this.#removal = { method: "DELETE", path, query, timeout: Math.max(timeout, REACH_MAX) };
@@ -81,34 +90,61 @@ export class Hold {
     return performance.now() < this.#renewedAt + this.#ttl && !this.#isStopped;
   }
 
-  /** @param {AbortSignal} [signal] */
+  get #isStopped() {
+    return this.#stop.signal.aborted;
+  }
+
+  /**
+   * The signal doesn't abort the first write, which could then overtake the removal.
+   * @param {AbortSignal} [signal]
+   */
   async open(signal) {
+    this.#nodes.check(signal);
+    const setting = this.#set();
+    this.#keeping = setting.catch(() => {});
+    this.#active.add(this);
+    const aborted = new Promise((resolve) => {
+      this.#stopListening = onAbort(signal, () => resolve(undefined));
+    });
+    await Promise.race([this.#keeping, aborted]);
+    this.#stopListening();
+    if (signal?.aborted) {
+      this.close();
+      throw signal.reason;
+    }
     try {
-      this.#renewedAt = await this.#set(signal);
+      await setting;
+      if (this.#isStopped) throw new GossiperError("the client is closed");
     } catch (error) {
-      if (this.#isInDoubt) addDoubt(error, signal);
+      if (!this.#isStopped) this.#active.delete(this);
+      if (this.#isInDoubt) addDoubt(error);
       throw error;
     }
-    this.#active.add(this);
     this.#stopListening = onAbort(signal, () => this.close());
     this.#keeping = this.#keep();
+    if (signal?.aborted) this.close();
     return this;
   }
 
   close() {
-    return (this.#closing ??= this.#close());
+    if (!this.#closing) this.#removals.set(this.#renewal.path, (this.#closing = this.#close()));
+    return this.#closing;
   }
 
-  /** Retries the first write for `retryFor`. @param {AbortSignal} [signal] */
-  async #set(signal) {
+  /** Retries the first write for `retryFor`, or until the hold closes. */
+  async #set() {
+    // An earlier hold's removal of the same key must not overtake this hold's write.
+    await this.#removals.get(this.#renewal.path);
     const end = performance.now() + this.#nodes.retryFor;
-    for (let failures = 1; ; failures++) {
+    for (let failures = 1; !this.#isStopped; failures++) {
       try {
-        return await this.#write({ ...this.#renewal, signal });
+        this.#renewedAt = await this.#write(this.#renewal);
+        return;
       } catch (error) {
         const isFinal = !(error instanceof UnavailableError) || isUntrusted(error);
         if (isFinal || performance.now() >= end) throw error;
-        await this.#nodes.pause(failures, signal);
+        // If the client has closed, the next attempt says so.
+        await this.#nodes.pause(failures, this.#stop.signal).catch(() => {});
       }
     }
   }
@@ -169,15 +205,20 @@ export class Hold {
   }
 
   async #close() {
-    this.#isStopped = true;
+    this.#stop.abort();
     this.#stopListening();
     this.#alarm.ring();
-    // A renewal that is under way must not overtake the removal.
+    // A write that is under way must not overtake the removal.
     await this.#keeping;
     this.#failing.delete(this);
-    await this.#write(this.#removal).catch((error) => {
-      this.#warn("can't remove", `${reasonOf(error)}; it will expire`);
-    });
+    // If this hold has stored nothing, a value of the key is another program's.
+    if (this.#renewedAt > -Infinity || this.#isInDoubt) {
+      await this.#write(this.#removal).catch((error) => {
+        this.#warn("can't remove", `${reasonOf(error)}; it will expire`);
+      });
+    }
+    const { path } = this.#renewal;
+    if (this.#removals.get(path) === this.#closing) this.#removals.delete(path);
     this.#active.delete(this);
   }
 

@@ -245,3 +245,27 @@ test("a hold warns of a TTL that looks like seconds", async (cluster) => {
   await (await gossiper.topic("t").hold("k", "v", { ttl: 15 })).close();
   assert.match(String(warnings[0]), /for 15 seconds, pass 15000/);
 });
+
+test("a hold that is aborted while it opens removes its key", async (cluster) => {
+  const node = await cluster.newestNode();
+  const [gossiper, { fetch }] = [cluster.client(node), globalThis];
+  const topic = gossiper.topic("t");
+  let visitor;
+  cluster.cleanups.push(() => (globalThis.fetch = fetch));
+  globalThis.fetch = async (url, request) => {
+    const response = await fetch(url, request);
+    visitor?.abort();
+    return response;
+  };
+  for (const key of ["left", "again"]) {
+    const { signal } = (visitor = new AbortController());
+    await assert.rejects(topic.hold(key, "first", { ttl: 600_000, signal }), {
+      name: "AbortError",
+    });
+  }
+  await topic.hold("again", "second", { ttl: 600_000 });
+  const values = (await topic.revisions("again")).map(({ value }) => value);
+  assert.deepEqual(values, ["second", undefined, "first"]);
+  await gossiper.close();
+  assert.deepEqual(await cluster.client(node).topic("t").entries(), []);
+});

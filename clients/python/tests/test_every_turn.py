@@ -1,6 +1,6 @@
 """A call that is cancelled at any turn of the event loop leaves no socket, task, or held key.
 
-Each test cancels its call at the first turn, then at the second, and so on, until the call finishes.
+Each test cancels its call at the first turn, then at the second, and so on to the call's end.
 """
 
 import asyncio

@@ -77,7 +77,7 @@ class Hold:
     async def _open(self) -> Self:
         """The first write has its own task: if it were cancelled, it could overtake the removal."""
         pool = self._pool = await self._nodes.pools.current()
-        # The removal for an earlier, cancelled opening must not overtake this hold's write.
+        # An earlier hold's removal of the same key must not overtake this hold's write.
         if removal := pool.renewals.removals.get(self._renewal.path):
             await asyncio.wait([removal])
         pool.residents[id(self)] = self
@@ -85,7 +85,8 @@ class Hold:
         try:
             await asyncio.wait([self._task])
         except asyncio.CancelledError:
-            await self._undo()
+            self._task.add_done_callback(lambda it: it.cancelled() or it.exception())
+            await wait_shielded(self._begin_closing(), min(UNDO_PATIENCE, self._nodes.timeout))
             raise
         try:
             self._task.result()
@@ -98,19 +99,6 @@ class Hold:
             raise
         self._task = asyncio.create_task(self._keep())
         return self
-
-    async def _undo(self) -> None:
-        assert self._pool and self._task
-        removals, path = self._pool.renewals.removals, self._renewal.path
-
-        def unlist(closing: asyncio.Task[None]) -> None:
-            if removals.get(path) is closing:
-                del removals[path]
-
-        self._task.add_done_callback(lambda it: it.cancelled() or it.exception())
-        closing = removals[path] = self._begin_closing()
-        closing.add_done_callback(unlist)
-        await wait_shielded(closing, min(UNDO_PATIENCE, self._nodes.timeout))
 
     async def _set(self) -> None:
         """Retries the first write for `retry_for`, or until the hold closes."""
@@ -222,8 +210,11 @@ class Hold:
         await finish(self._begin_closing(), self._nodes.timeout)
 
     def _begin_closing(self) -> asyncio.Task[None]:
-        self._stop.set()
-        self._closing = self._closing or asyncio.create_task(self._close())
+        assert self._pool
+        if not self._closing:
+            self._stop.set()
+            self._closing = asyncio.create_task(self._close())
+            self._pool.renewals.removals[self._renewal.path] = self._closing
         return self._closing
 
     async def _close(self) -> None:
@@ -237,5 +228,8 @@ class Hold:
         except Exception as error:
             warn_of(error, "can't remove the key %r, so it will expire: %s", self.key, error)
         finally:
-            self._pool.renewals.failing.discard(self)
+            renewals = self._pool.renewals
+            renewals.failing.discard(self)
+            if renewals.removals.get(self._renewal.path) is self._closing:
+                del renewals.removals[self._renewal.path]
             self._pool.residents.pop(id(self), None)

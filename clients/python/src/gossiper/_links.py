@@ -2,7 +2,7 @@
 
 httpcore's pool doesn't. If a cancellation arrives during a TLS handshake, just after a connection
 has opened, or while a response closes, that pool keeps the connection but never uses or closes it.
-So each connection here has an httpx transport of its own, which is only reused after a whole answer.
+So each connection here has its own httpx transport, which is only reused after a whole answer.
 """
 
 import ssl

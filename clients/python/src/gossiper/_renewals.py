@@ -25,7 +25,7 @@ class Renewals:
         self.failing: set[object] = set()
         """The holds whose last renewal found no node. An outage lasts while there are any."""
         self.removals: dict[str, asyncio.Task[None]] = {}
-        """By path, the closings of holds that were cancelled while they opened."""
+        """The closings of holds that are under way, by path."""
         self._max_requests = max_requests
         self._lanes: dict[int, Lane] = {}
 

@@ -3,7 +3,7 @@
 import asyncio
 import math
 from collections.abc import Callable, Coroutine
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Generic, TypeVar
 
 import anyio
 
@@ -24,7 +24,9 @@ class Shared(Generic[T]):
     `on_left` is called when the last caller leaves. No further caller may join afterwards.
     """
 
-    def __init__(self, work: Coroutine[Any, Any, T], on_left: Callable[[Self], None]) -> None:
+    def __init__(
+        self, work: Coroutine[Any, Any, T], on_left: Callable[["Shared[T]"], None]
+    ) -> None:
         self._task, self._on_left = asyncio.create_task(work), on_left
         self._callers = 0
 
