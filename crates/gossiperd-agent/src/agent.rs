@@ -166,7 +166,7 @@ impl Rounds {
         };
         rounds.read_state();
         // This needs no node. A report can only follow once there is one.
-        if let Some((key, error)) = rounds.service.folder.apply_mode().pop_first() {
+        if let Some((key, error)) = rounds.service.apply_mode().pop_first() {
             rounds.service.port.note(format!("can't apply --mode to {key}: {error}"));
         }
         rounds
@@ -261,6 +261,8 @@ impl Rounds {
     async fn round(&mut self) {
         let mut fates = Fates::default();
         let mut outcome = self.apply(&mut fates).await;
+        // The reload must come afterwards, because it may change a mode on purpose.
+        let mode_errors = if outcome.is_ok() { self.service.apply_mode() } else { BTreeMap::new() };
         // The service may be waiting for the agent, and a reload may wait for the service.
         self.become_ready(&fates);
         if outcome.is_ok() {
@@ -277,8 +279,9 @@ impl Rounds {
             return;
         }
         self.service.find_unproven(self.rollout.as_ref(), &self.topic);
-        if outcome.is_ok() {
-            self.apply_mode(&mut fates);
+        // Any other error of a key matters more.
+        for (key, error) in mode_errors {
+            fates.errors.entry(key).or_insert_with(|| format!("can't apply --mode: {error}"));
         }
         let problem = outcome.err().map(|error| format!("can't use the folder: {error}"));
         fates.wants_retry |= problem.is_some();
@@ -378,18 +381,6 @@ impl Rounds {
             is_lost || fates.errors.contains_key(key) || fates.pending.contains(key)
         });
         Ok(())
-    }
-
-    /// This comes last in a round, because any other error of a key matters more. A file system without modes only gets a
-    /// warning, since no retry or repair could apply its keys.
-    fn apply_mode(&mut self, fates: &mut Fates) {
-        for (key, error) in self.service.folder.apply_mode() {
-            if error.kind() == io::ErrorKind::Unsupported {
-                self.service.port.note(format!("can't apply --mode to {key}: {error}"));
-            } else {
-                fates.errors.entry(key).or_insert_with(|| format!("can't apply --mode: {error}"));
-            }
-        }
     }
 
     fn become_ready(&mut self, fates: &Fates) {

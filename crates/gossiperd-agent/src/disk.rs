@@ -9,12 +9,19 @@ use super::tree::{Found, Origin};
 /// An offset in a file, and the bytes to write there.
 pub(super) type Patch = (usize, Vec<u8>);
 
+/// A file that has the mode that was asked for.
+pub(super) struct Chmod {
+    /// The file had another mode before.
+    pub(super) has_changed: bool,
+    pub(super) file: Unsynced,
+}
+
 /// The files of keys, and the agent's private files.
 ///
 /// Syncs are slow, so only the methods that store the state wait for the disk: [`Self::write_private`],
 /// [`Self::patch_private`], and [`Self::swap_private`]. For the others, the caller syncs many changes together:
 ///
-/// - The contents of a new file are on disk once its [`Unsynced`] is synced.
+/// - The contents of a new file, or a file's new mode, are on disk once its [`Unsynced`] is synced.
 /// - A change of a key's path is atomic, and is on disk once each [folder](Self::folder) on that path is synced.
 /// - The name of a private file is on disk before the next state is.
 pub(super) trait Disk: Send {
@@ -46,9 +53,17 @@ pub(super) trait Disk: Send {
     /// The permissions of the file or the folder at a path. For a link, they are its target's.
     fn access(&self, path: &str) -> Option<Access>;
 
-    /// Gives a key's file `--mode`, but only if it is a regular file with this hash. Returns whether nothing is left to do, because
-    /// the file has that mode, or because there is no such flag.
-    fn apply_mode(&self, key: &str, hash: &str) -> io::Result<bool>;
+    /// `--mode`, which each staged file gets.
+    fn mode_flag(&self) -> Option<u32>;
+
+    /// Gives a key's file the mode that `new_mode` makes of its present one. Returns `None` if that has to wait, because the
+    /// path has no regular file with this hash.
+    fn change_mode(
+        &self,
+        key: &str,
+        hash: &str,
+        new_mode: &dyn Fn(u32) -> u32,
+    ) -> io::Result<Option<Chmod>>;
 
     /// A number that changes whenever someone touches a key's file. It reads no contents.
     fn fingerprint(&self, key: &str) -> u64;

@@ -18,6 +18,7 @@
 
 mod copies;
 mod manifest;
+mod modes;
 mod patrol;
 mod state;
 mod store;
@@ -30,6 +31,7 @@ use gossiperd_api::rollout::stage::SetId;
 
 pub(super) use self::manifest::Diff;
 use self::manifest::Manifest;
+pub(super) use self::modes::ModeOutcome;
 use self::patrol::Patrol;
 pub(super) use self::state::{Bar, Meta, Record, Records, RejectedBatch};
 use self::state::{Edit, State, Undo};
@@ -72,14 +74,14 @@ pub(super) struct Step<'a> {
 /// Except for opening it, each operation costs what it changes, however many files there are.
 pub(super) struct Folder {
     tree: Box<dyn Disk>,
-    /// Equal to what the store has on disk.
+    /// Equal to what the store has on disk, unless `are_modes_unsaved`.
     state: State,
     store: Store,
     /// The files of the records.
     manifest: Manifest,
     patrol: Patrol,
-    /// The keys whose files this process hasn't seen with `--mode` yet.
-    unknown_modes: BTreeSet<String>,
+    /// The store has yet to get a change of the state's modes.
+    are_modes_unsaved: bool,
 }
 
 impl Folder {
@@ -98,9 +100,9 @@ impl Folder {
         }
         state.meta.is_unfilled |= state.records.is_empty();
         let manifest = Manifest::of(&state.records);
-        let unknown_modes = state.records.keys().cloned().collect();
+        let are_modes_unsaved = state.take_mode_flag(tree.mode_flag());
         let mut folder =
-            Self { tree, state, store, manifest, patrol: Patrol::default(), unknown_modes };
+            Self { tree, state, store, manifest, patrol: Patrol::default(), are_modes_unsaved };
         folder.recover()?;
         let folders = folder.vanished(folder.state.folders.iter().map(String::as_str));
         folder.edit(Edit { folders, ..Edit::default() })?;
@@ -198,6 +200,7 @@ impl Folder {
     }
 
     fn edit(&mut self, mut edit: Edit) -> io::Result<()> {
+        self.state.update_waiting_modes(&mut edit);
         self.state.reduce(&mut edit);
         if edit == Edit::default() {
             return Ok(());
@@ -205,14 +208,8 @@ impl Folder {
         let contents =
             edit.records.iter().map(|(key, it)| (key, it.as_ref().and_then(Record::content)));
         let diff = self.diff(contents);
-        // `--take-over` can make a file the agent's own without writing it.
-        let is_owned = |record: Option<&Record>| record.is_some_and(|it| it.hash.is_some());
-        for (key, record) in &edit.records {
-            if is_owned(record.as_ref()) && !is_owned(self.state.records.get(key)) {
-                self.unknown_modes.insert(key.clone());
-            }
-        }
         self.store.save(&*self.tree, &mut self.state, edit)?;
+        self.are_modes_unsaved = false;
         self.manifest.apply(&diff, &self.state.records);
         Ok(())
     }
@@ -325,10 +322,7 @@ impl Folder {
         let records = records.chain(settled.clone()).map(|(key, it)| (key, Some(it))).collect();
         let mut unloaded = Vec::from_iter(steps.iter().map(|it| it.key.into()));
         unloaded.extend(self.changed_by_hand(settled).cloned());
-        self.close_journal(records, unloaded)?;
-        // A step's file has got `--mode` before it was put in place.
-        steps.iter().for_each(|step| _ = self.unknown_modes.remove(step.key));
-        Ok(())
+        self.close_journal(records, unloaded)
     }
 
     /// Empties the journal, and with the same atomic write, stores these records and the keys that need a reload.

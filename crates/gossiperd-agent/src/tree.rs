@@ -23,7 +23,7 @@ pub(super) use self::names::ancestors;
 pub use self::names::check_name;
 pub(super) use self::staging::Origin;
 use super::access::Access;
-use super::disk::{Disk, Patch};
+use super::disk::{Chmod, Disk, Patch};
 use super::sync_group::{Unsynced, sync_and_close};
 
 /// The largest value that a member can publish with the library. That is more than the API takes.
@@ -235,8 +235,17 @@ impl Disk for Tree {
         Access::of(&file.into()).ok()
     }
 
-    fn apply_mode(&self, key: &str, hash: &str) -> io::Result<bool> {
-        self.layout.mode.map_or(Ok(true), |mode| self.set_mode_if_unedited(key, hash, mode))
+    fn mode_flag(&self) -> Option<u32> {
+        self.layout.mode
+    }
+
+    fn change_mode(
+        &self,
+        key: &str,
+        hash: &str,
+        new_mode: &dyn Fn(u32) -> u32,
+    ) -> io::Result<Option<Chmod>> {
+        self.change_mode_if_unedited(key, hash, new_mode)
     }
 
     fn fingerprint(&self, key: &str) -> u64 {

@@ -1,5 +1,6 @@
 //! The folder, together with the commands that check it and make the service read it.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use gossiperd_client::RETRY_PAUSE;
 use super::Settings;
 use super::batches::Setback;
 use super::port::{Hook, Port, Reply, Request, Survivor};
-use crate::folder::{Folder, Record, Records, Step};
+use crate::folder::{Folder, ModeOutcome, Record, Records, Step};
 use crate::plan::Plan;
 
 /// The grace period after a reload is this many times as long as the slower hook has taken.
@@ -83,6 +84,22 @@ impl Service {
         changes: &Changes,
     ) -> Plan {
         Plan::new(keys, changes, &self.folder, self.settings.take_over)
+    }
+
+    /// Returns the keys whose files can't get `--mode`. A file system without modes only gets a warning, since no retry or
+    /// repair could apply its keys.
+    pub(super) fn apply_mode(&mut self) -> BTreeMap<String, io::Error> {
+        let ModeOutcome { changed, mut failures } = self.folder.apply_mode();
+        if changed > 0 {
+            let noun = if changed == 1 { "file" } else { "files" };
+            self.port.note(format!("--mode has changed the permissions of {changed} {noun}"));
+        }
+        let is_unsupported =
+            |_: &String, error: &mut io::Error| error.kind() == io::ErrorKind::Unsupported;
+        for (key, error) in failures.extract_if(.., is_unsupported) {
+            self.port.note(format!("can't apply --mode to {key}: {error}"));
+        }
+        failures
     }
 
     /// The survivor that keeps this hook from starting. A hook that the agent doesn't have never waits.

@@ -56,24 +56,6 @@ impl Folder {
             && keys.iter().all(|key| self.content(key).is_none_or(|hash| has(key, hash)))
     }
 
-    /// Gives `--mode` to each file that the agent has written, once per process. An edited file gets it when the edit is
-    /// undone. Returns the keys for which that has failed, which the next call tries again
-    /// unless the file system has no modes.
-    pub(crate) fn apply_mode(&mut self) -> BTreeMap<String, io::Error> {
-        let mut failures = BTreeMap::new();
-        self.unknown_modes.retain(|key| {
-            let written = self.state.records.get(key).and_then(|record| record.hash.as_ref());
-            let outcome = written.map_or(Ok(true), |hash| self.tree.apply_mode(key, hash));
-            let is_done = match &outcome {
-                Ok(has_mode) => *has_mode,
-                Err(error) => error.kind() == io::ErrorKind::Unsupported,
-            };
-            failures.extend(outcome.err().map(|error| (key.clone(), error)));
-            !is_done
-        });
-        failures
-    }
-
     /// Takes the fingerprints of these files. It also notes who may use each file and subfolder, for the day when
     /// it has to be created again.
     pub(crate) fn inspect(&mut self, keys: &BTreeSet<String>) -> io::Result<()> {

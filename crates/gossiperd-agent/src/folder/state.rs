@@ -12,6 +12,7 @@ use gossiperd_api::rollout::stage::{Rejection, SetId};
 use gossiperd_client::view::ClusterIds;
 use serde::{Deserialize, Serialize};
 
+use super::modes::Modes;
 use crate::access::Access;
 use crate::stage::{ReleasedTrial, TrialState};
 use crate::tree::ancestors;
@@ -100,6 +101,9 @@ pub(crate) struct Meta {
     /// The batches that the check has rejected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) rejected_batches: Vec<RejectedBatch>,
+    /// There are none if a release up to 0.12.0 has written the file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) modes: Option<Modes>,
 
     /// These two repeat `revisions` and `rejections` for version 0.5.0. They count only if that has written the file.
     #[serde(default)]

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use gossiperd_api::rollout::change::hash;
 
 use crate::access::Access;
-use crate::disk::{Disk, Patch};
+use crate::disk::{Chmod, Disk, Patch};
 use crate::sync_group::Unsynced;
 use crate::tree::{Found, Origin};
 
@@ -69,8 +69,12 @@ impl Disk for Memory {
         self.contents().files.contains_key(path).then(Access::default)
     }
 
-    fn apply_mode(&self, _: &str, _: &str) -> io::Result<bool> {
-        Ok(true)
+    fn mode_flag(&self) -> Option<u32> {
+        None
+    }
+
+    fn change_mode(&self, _: &str, _: &str, _: &dyn Fn(u32) -> u32) -> io::Result<Option<Chmod>> {
+        unreachable!("no simulated agent has --mode")
     }
 
     fn fingerprint(&self, key: &str) -> u64 {

@@ -8,34 +8,34 @@ use gossiperd_api::rollout::change::hash;
 use rustix::fs::FileType;
 use rustix::io::Errno;
 
-use super::{Tree, VALUE_MAX, read};
+use super::{Chmod, Tree, VALUE_MAX, read};
 
 impl Tree {
-    /// Returns whether the file has the mode now. One descriptor serves for the hash and for the change, so the change can't
-    /// hit a file that has taken the path in between.
-    pub(super) fn set_mode_if_unedited(
+    /// One descriptor serves for the hash and for the change, so the change can't hit a file that has taken the path in between.
+    pub(super) fn change_mode_if_unedited(
         &self,
         key: &str,
         written: &str,
-        mode: u32,
-    ) -> io::Result<bool> {
+        new_mode: &dyn Fn(u32) -> u32,
+    ) -> io::Result<Option<Chmod>> {
         match self.kind(key) {
             Ok(Some(FileType::RegularFile)) => {}
             Err(error) if !has_no_folder(&error) => return Err(error),
-            _ => return Ok(false),
+            _ => return Ok(None),
         }
         let file = self.open_file(key)?;
-        let has_mode = || file.metadata().map(|metadata| metadata.mode() & 0o7777 == mode);
-        if has_mode()? {
-            return Ok(true);
+        let present_mode = || file.metadata().map(|metadata| metadata.mode() & 0o7777);
+        let old = present_mode()?;
+        let new = new_mode(old);
+        if new == old {
+            return Ok(Some(Chmod { has_changed: false, file: file.into() }));
         }
         if !file.metadata()?.is_file() || hash(&read((&file).take(VALUE_MAX + 1))?) != written {
-            return Ok(false);
+            return Ok(None);
         }
-        // This needs no sync, because the next start repeats it.
-        file.set_permissions(Permissions::from_mode(mode))?;
-        if has_mode()? {
-            Ok(true)
+        file.set_permissions(Permissions::from_mode(new))?;
+        if present_mode()? == new {
+            Ok(Some(Chmod { has_changed: true, file: file.into() }))
         } else {
             Err(io::Error::new(io::ErrorKind::Unsupported, "the file system ignores modes"))
         }

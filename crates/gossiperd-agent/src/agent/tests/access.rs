@@ -1,4 +1,5 @@
-//! Without `--mode`, no change lets more people read a file. With it, each file of the agent has that mode.
+//! Without `--mode`, no change lets more people read a file. With it, each file of the agent has that mode, unless a reload
+//! has changed the mode.
 
 use std::process::Command;
 
@@ -75,6 +76,57 @@ fn a_start_gives_its_mode_to_the_unedited_files_of_the_agent_and_to_no_others() 
         it.round(values);
         assert_eq!(mode(&it, "theirs"), wanted);
     }
+}
+
+#[test]
+fn a_file_that_waits_for_a_new_mode_does_not_make_a_restart_touch_the_others() {
+    let mut it = Machine::new();
+    it.restart(false, Some(0o640));
+    let values = it.news(&["edited=1", "key=1"]);
+    it.round(values.clone());
+    fs::write(it.path("edited"), "mine").unwrap();
+    it.restart(false, Some(0o644));
+    chmod(&it, "key", 0o600);
+    fs::write(it.path("edited"), "1").unwrap();
+    it.restart(false, Some(0o644));
+    it.round(values);
+    assert_eq!(["edited", "key"].map(|key| mode(&it, key)), [0o644, 0o600]);
+}
+
+#[test]
+fn a_waiting_file_that_is_written_again_keeps_the_mode_of_its_reload() {
+    let mut it = Machine::new();
+    it.restart(false, Some(0o640));
+    let values = it.news(&["key=1"]);
+    it.round(values.clone());
+    fs::remove_file(it.path("key")).unwrap();
+    it.restart(false, Some(0o644));
+    it.round(values);
+    assert_eq!(mode(&it, "key"), 0o644);
+    chmod(&it, "key", 0o600);
+    it.restart(false, Some(0o644));
+    assert_eq!(mode(&it, "key"), 0o600);
+}
+
+#[test]
+fn a_file_that_is_taken_over_after_the_loss_of_the_state_only_loses_permissions() {
+    let mut it = Machine::new();
+    for (key, mode) in [("key", 0o600), ("script", 0o777)] {
+        fs::write(it.path(key), "1").unwrap();
+        chmod(&it, key, mode);
+    }
+    it.restart(true, Some(0o644));
+    assert_eq!(it.apply(&["key=1", "script=1"]), NONE);
+    assert_eq!(["key", "script"].map(|key| mode(&it, key)), [0o600, 0o755]);
+}
+
+#[test]
+fn a_flag_that_is_new_counts_as_changed() {
+    let mut it = Machine::new();
+    it.apply(&["key=1"]);
+    chmod(&it, "key", 0o600);
+    it.restart(false, Some(0o640));
+    assert_eq!(mode(&it, "key"), 0o640);
 }
 
 #[cfg(target_os = "linux")]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::modes::{mode_of, sync_with_chmod};
 use super::*;
 use crate::skip;
 
@@ -248,4 +249,41 @@ fn a_change_fails_if_a_sync_or_a_close_does() {
     agent.wait_for_log("wrote sites/a");
     let unsynced_folders = [folder.join("sites")].into();
     Disk { folder, unsynced_folders, ..Disk::default() }.replay(&end_trace(&cluster, &mut agent));
+}
+
+#[test]
+fn the_next_start_finishes_or_undoes_a_change_of_the_mode_that_a_crash_has_interrupted() {
+    if !can_trace() {
+        return;
+    }
+    for (next_flag, wanted) in [("--mode=640", 0o640), ("--mode=644", 0o644)] {
+        let cluster = Cluster::new();
+        let node = cluster.node_in_memory("a", &[]);
+        sync_with_chmod(GOSSIPERD, &cluster, &node, "--mode=644");
+        let mut crash = strace(&cluster, &["--trace=fchmod", "--inject=fchmod:signal=KILL:when=2"]);
+        crash.args(["sync", "t", &cluster.path("web"), "--once", "--mode=640"]);
+        assert!(!crash.args(["--url", &node.api.url()]).status().unwrap().success());
+        assert_eq!(["key", "site"].map(|key| mode_of(&cluster, key)), [0o640, 0o644]);
+        assert_eq!(sync_with_chmod(GOSSIPERD, &cluster, &node, next_flag).0, [wanted; 3]);
+    }
+}
+
+#[test]
+fn a_mode_that_cannot_be_synced_is_not_stored_as_applied() {
+    if !can_trace() {
+        return;
+    }
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    sync_with_chmod(GOSSIPERD, &cluster, &node, "--mode=644");
+    let site = folder_of(&cluster).join("site");
+    let flags = ["--trace=fsync", "--inject=fsync:error=EIO", "-P", site.to_str().unwrap()];
+    let mut failing = strace(&cluster, &flags);
+    failing.args(["sync", "t", &cluster.path("web"), "--once", "--mode=640", "--timeout=2m"]);
+    let output = failing.args(["--url", &node.api.url()]).output().unwrap();
+    let log = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && log.contains("can't apply --mode: site: "), "{log}");
+    // A power failure takes the change back.
+    assert!(Command::new("chmod").arg("644").arg(site).status().unwrap().success());
+    assert_eq!(sync_with_chmod(GOSSIPERD, &cluster, &node, "--mode=640").0, [0o640; 3]);
 }

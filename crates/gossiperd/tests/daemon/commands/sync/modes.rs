@@ -1,11 +1,65 @@
-//! At its start, an agent applies `--mode` to the files that it has written.
+//! An agent applies a changed `--mode` to the files that it has written.
 
 use std::os::unix::fs::MetadataExt as _;
 
+use serde_json::Value;
+
 use super::*;
+use crate::commands::scripts::stderr;
 
 fn mode(cluster: &Cluster) -> u32 {
-    fs::metadata(cluster.path("web/key")).unwrap().mode() & 0o777
+    mode_of(cluster, "key")
+}
+
+pub(super) fn mode_of(cluster: &Cluster, key: &str) -> u32 {
+    fs::metadata(cluster.path(&format!("web/{key}"))).unwrap().mode() & 0o777
+}
+
+/// Runs `sync --once` with a reload that gives two files their own modes. Returns the modes of all three files, and the log.
+pub(super) fn sync_with_chmod(
+    program: &str,
+    cluster: &Cluster,
+    node: &Node,
+    flag: &str,
+) -> ([u32; 3], String) {
+    const KEYS: [&str; 3] = ["key", "script", "site"];
+    if fs::create_dir(cluster.path("web")).is_ok() {
+        KEYS.iter().for_each(|key| _ = set(node, key, "1"));
+    }
+    let mut command = Command::new(program);
+    command.args(["sync", "t", "web", "--once", "--timeout=2m", "--url", &node.api.url(), flag]);
+    command.arg("--reload=chmod 600 web/key; chmod 755 web/script").current_dir(cluster.path(""));
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    (KEYS.map(|key| mode_of(cluster, key)), stderr(&output).into())
+}
+
+#[test]
+fn a_start_undoes_the_chmod_of_a_reload_only_if_the_flag_has_changed() {
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    let sync = |flag| sync_with_chmod(GOSSIPERD, &cluster, &node, flag);
+    assert_eq!(sync("--mode=644").0, [0o600, 0o755, 0o644]);
+    assert_eq!(sync("--mode=644"), ([0o600, 0o755, 0o644], String::new()));
+    let log = "--mode has changed the permissions of 2 files\n";
+    assert_eq!(sync("--mode=600"), ([0o600; 3], log.into()));
+}
+
+#[test]
+fn an_agent_that_does_not_know_the_last_flag_only_removes_read_and_write_permissions() {
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    let sync = |flag| sync_with_chmod(GOSSIPERD, &cluster, &node, flag).0;
+    sync("--mode=644");
+    // Releases up to 0.12.0 drop the field.
+    let path = cluster.path("web/.gossiper-sync/state");
+    let mut state: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    state.as_object_mut().unwrap().remove("modes");
+    fs::write(path, state.to_string()).unwrap();
+    for _ in 0..2 {
+        assert_eq!(sync("--mode=660"), [0o600, 0o751, 0o640]);
+    }
+    assert_eq!(sync("--mode=664"), [0o664; 3]);
 }
 
 #[test]
