@@ -25,7 +25,7 @@ const SHUTDOWN_POLL: Duration = Duration::from_millis(250);
 /// How long it waits for the rest of a failed hook's output. A process that the hook has left behind can
 /// keep the pipe open. The hooks of the unit tests leave none, so those tests get the whole output on a busy machine, too.
 const OUTPUT_TIME: Duration = Duration::from_secs(if cfg!(test) { 120 } else { 1 });
-/// No hook starts for this long while one that the agent couldn't kill is still running. Without a limit, one process that
+/// A hook that the agent couldn't kill blocks other hooks for at most this long. Without a limit, one process that
 /// hangs would keep the machine from all changes.
 const SURVIVOR_PATIENCE: Duration = Duration::from_secs(60);
 
@@ -37,7 +37,8 @@ pub(super) struct Hooks {
     pub(super) timeout: Duration,
     /// Kills the running hook, and fails all later ones.
     pub(super) is_stopping: Arc<AtomicBool>,
-    pub(super) unkilled: Option<Unkilled>,
+    /// There are at most two: a health command, and a check or a reload that has started beside it.
+    pub(super) unkilled: Vec<Unkilled>,
 }
 
 /// The processes of a [`Survivor`].
@@ -69,18 +70,16 @@ impl Hooks {
             .collect()
     }
 
-    /// Reaps the children that have ended, and returns the hook that still keeps others from starting.
-    pub(super) fn poll(&mut self, now: Instant) -> Option<Survivor> {
-        self.unkilled.take_if(|unkilled| unkilled.group.has_ended());
-        if self.unkilled.take_if(|unkilled| now >= unkilled.until).is_some() {
+    /// Reaps the children that have ended, and returns the hooks that still keep others from starting.
+    pub(super) fn poll(&mut self, now: Instant) -> Vec<Survivor> {
+        self.unkilled.retain_mut(|unkilled| !unkilled.group.has_ended());
+        for _ in self.unkilled.extract_if(.., |unkilled| now >= unkilled.until) {
             note(
                 "warning: the hook that couldn't be killed is still running, and further hooks now run beside it",
             );
         }
-        if self.unkilled.is_none() {
-            reap_children().for_each(drop);
-        }
-        self.unkilled.as_ref().map(|unkilled| unkilled.survivor.clone())
+        reap_children().for_each(drop);
+        self.unkilled.iter().map(|unkilled| unkilled.survivor.clone()).collect()
     }
 
     pub(super) fn run(&mut self, hook: Hook) -> Result<(), String> {
@@ -110,15 +109,16 @@ impl Hooks {
                 output.so_far()
             )))
         } else {
+            let blocked = if hook == Hook::Health { "health commands" } else { "hooks" };
             let error = failure(&format!(
-                "still running after {timeout}: the agent can't kill it, so further hooks wait for it, \
+                "still running after {timeout}: the agent can't kill it, so further {blocked} wait for it, \
                  for up to {}\n{}",
                 format_duration(SURVIVOR_PATIENCE),
                 output.so_far()
             ));
             let (survivor, until) =
                 (Survivor { hook, error: error.clone() }, Instant::now() + SURVIVOR_PATIENCE);
-            self.unkilled = Some(Unkilled { survivor, group, until });
+            self.unkilled.push(Unkilled { survivor, group, until });
             Err(error)
         }
     }
@@ -212,14 +212,14 @@ mod tests {
             let (mut same_group, now) = (group.clone(), Instant::now());
             let survivor = Survivor { hook: Hook::Reload, error: String::new() };
             let unkilled = Unkilled { survivor, group, until: now + SURVIVOR_PATIENCE };
-            let mut hooks = Hooks { unkilled: Some(unkilled), ..Hooks::default() };
-            assert!(hooks.poll(now + SURVIVOR_PATIENCE - POLL).is_some());
+            let mut hooks = Hooks { unkilled: vec![unkilled], ..Hooks::default() };
+            assert_eq!(hooks.poll(now + SURVIVOR_PATIENCE - POLL).len(), 1);
             if outlasts_patience {
-                assert!(hooks.poll(now + SURVIVOR_PATIENCE).is_none());
+                assert!(hooks.poll(now + SURVIVOR_PATIENCE).is_empty());
             }
             same_group.kill();
             assert!(same_group.outwait_dying(|| false));
-            assert!(hooks.poll(now).is_none());
+            assert!(hooks.poll(now).is_empty());
         }
     }
 }

@@ -53,7 +53,7 @@ impl Host {
             health: args.health.clone(),
             timeout: args.hook_timeout,
             is_stopping: is_stopping.clone(),
-            unkilled: None,
+            unkilled: Vec::new(),
         };
         let settings = Settings {
             hooks: hooks.given(),
@@ -127,7 +127,7 @@ impl Worker {
         let (start, (mut reply, mut answer)) = (Instant::now(), next_step());
         let Self { topic, stage, hooks, others, nodes, outbox } = &mut self;
         loop {
-            agent.set_survivor(hooks.poll(Instant::now()));
+            agent.set_survivors(hooks.poll(Instant::now()));
             let (notices, request) = agent.handle(start.elapsed(), reply);
             for notice in notices {
                 match notice {

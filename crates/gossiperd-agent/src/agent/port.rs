@@ -29,12 +29,21 @@ pub(crate) enum Hook {
 
 /// A hook that is still running after its timeout, because the host couldn't kill it.
 ///
-/// The agent asks for no hook meanwhile. It doesn't wait for the survivor either, because a rollback may become due.
+/// Meanwhile, the agent asks for no hook that the survivor [blocks](Self::blocks). It doesn't wait for the survivor either,
+/// because a rollback may become due.
 #[derive(Clone)]
 pub(crate) struct Survivor {
     pub(crate) hook: Hook,
     /// The error with which the hook has failed.
     pub(crate) error: String,
+}
+
+impl Survivor {
+    /// A health command may hang because of bad files, which only a check and a reload can replace. It changes nothing, so it
+    /// only must not pile up.
+    pub(crate) fn blocks(&self, hook: Hook) -> bool {
+        self.hook != Hook::Health || hook == Hook::Health
+    }
 }
 
 /// An operation whose result the agent waits for. The [`Reply`] has the same name.
@@ -93,7 +102,7 @@ struct Mailbox {
     reply: Option<Reply>,
     notices: Vec<Notice>,
     is_stopping: bool,
-    survivor: Option<Survivor>,
+    survivors: Vec<Survivor>,
 }
 
 /// Keeps a folder as close to a topic as the check, the gate, and the trial allow.
@@ -112,8 +121,8 @@ impl Agent {
     }
 
     /// A host whose hooks can survive says this before each reply.
-    pub(crate) fn set_survivor(&mut self, survivor: Option<Survivor>) {
-        self.port.0.borrow_mut().survivor = survivor;
+    pub(crate) fn set_survivors(&mut self, survivors: Vec<Survivor>) {
+        self.port.0.borrow_mut().survivors = survivors;
     }
 
     /// `now` counts from the agent's creation. There is no request once the agent has ended.
@@ -141,8 +150,8 @@ impl Port {
         self.0.borrow().is_stopping
     }
 
-    pub(super) fn survivor(&self) -> Option<Survivor> {
-        self.0.borrow().survivor.clone()
+    pub(super) fn survivor_that_blocks(&self, hook: Hook) -> Option<Survivor> {
+        self.0.borrow().survivors.iter().find(|survivor| survivor.blocks(hook)).cloned()
     }
 
     pub(super) fn tell(&self, notice: Notice) {

@@ -17,6 +17,7 @@ use gossiperd_api::rollout::stage::{RejectedFile, Rejection, Rule, SetId};
 use super::Fates;
 use super::batches::Setback;
 use super::decision::{Decision, Situation, Standing, decide};
+use super::port::Hook;
 use super::rollout::{GONE_BACK, Rollout};
 use super::service::{AWAITS_SURVIVOR, Service};
 use super::topic::Topic;
@@ -134,7 +135,7 @@ impl Rollout {
         mended: Result<(), String>,
         last_report: Option<&Report>,
     ) -> Result<(), String> {
-        if service.port.survivor().is_some() {
+        if service.port.survivor_that_blocks(Hook::Reload).is_some() {
             return Err(AWAITS_SURVIVOR.into());
         }
         // The machine needs a way back. Not even an override ends this wait.

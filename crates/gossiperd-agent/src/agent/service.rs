@@ -20,7 +20,7 @@ const GRACE_FACTOR: u32 = 2;
 /// `--check-retries` delays the start of a service that has files by at most this time.
 pub(super) const RETRIES_AT_START: Duration = Duration::from_secs(10);
 
-/// Why the agent starts no hook while there is a [`Survivor`].
+/// Why a change waits while a [`Survivor`] blocks its hooks.
 pub(super) const AWAITS_SURVIVOR: &str = "a hook that the agent can't kill is still running";
 
 /// The outcome of a hook, and how long it has taken.
@@ -104,7 +104,7 @@ impl Service {
 
     /// The survivor that keeps this hook from starting. A hook that the agent doesn't have never waits.
     pub(super) fn blocker_of(&self, hook: Hook) -> Option<Survivor> {
-        self.port.survivor().filter(|_| self.settings.has(hook))
+        self.port.survivor_that_blocks(hook).filter(|_| self.settings.has(hook))
     }
 
     /// A hook that the agent doesn't have passes. Returns `None` if the agent is stopping.

@@ -73,6 +73,7 @@ impl Group {
 
     /// Whether no process of the group runs anymore.
     pub(super) fn has_ended(&mut self) -> bool {
+        // The status is an error if the wait for another hook has reaped this shell.
         let shell_runs = matches!(self.status(), Ok(None));
         !shell_runs
             && (test_kill_process_group(self.leader) == Err(Errno::SRCH) || self.has_only_zombies())

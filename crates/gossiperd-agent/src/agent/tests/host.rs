@@ -12,9 +12,9 @@ pub(super) struct Host {
     pub(super) peers_after_history: Option<Peers>,
     /// No node answers a request for a history.
     pub(super) is_history_down: bool,
-    /// This hook outlives each failure, and then stays the survivor until the test takes that away.
+    /// This hook outlives each failure, and then stays a survivor until the test takes that away.
     pub(super) unkillable: Option<Hook>,
-    pub(super) survivor: Option<Survivor>,
+    pub(super) survivors: Vec<Survivor>,
 }
 
 impl Host {
@@ -29,7 +29,7 @@ impl Host {
             peers_after_history,
             is_history_down,
             unkillable: None,
-            survivor: None,
+            survivors: Vec::new(),
         }
     }
 
@@ -42,7 +42,7 @@ impl Host {
     ) -> Output {
         let mut peers = peers.clone();
         loop {
-            self.agent.set_survivor(self.survivor.clone());
+            self.agent.set_survivors(self.survivors.clone());
             let (notices, request) = self.agent.handle(self.now, reply);
             self.events.extend(
                 notices.iter().filter(|it| matches!(it, Notice::Ready)).map(|_| "Ready".into()),
@@ -52,10 +52,13 @@ impl Host {
                 Request::Peers => Reply::Peers(peers.clone().into()),
                 Request::Run(hook) => {
                     self.events.push(format!("{hook:?}"));
-                    assert!(self.survivor.is_none(), "{hook:?} starts beside a survivor");
+                    for Survivor { hook: running, .. } in &self.survivors {
+                        let may_overlap = *running == Hook::Health && hook != Hook::Health;
+                        assert!(may_overlap, "{hook:?} starts beside {running:?}");
+                    }
                     match self.hooks.run(hook) {
                         Err(error) if self.unkillable == Some(hook) => {
-                            self.survivor = Some(Survivor { hook, error: error.clone() });
+                            self.survivors.push(Survivor { hook, error: error.clone() });
                             self.now += self.hooks.timeout;
                             Reply::Run(Err(error), self.hooks.timeout)
                         }

@@ -1,4 +1,4 @@
-//! Hooks that the agent can't kill. The tests' host panics if another hook starts beside one.
+//! Hooks that the agent can't kill. The tests' host panics if a hook starts beside a survivor that should block it.
 
 use super::*;
 
@@ -8,15 +8,13 @@ impl Machine {
     }
 
     fn end_survivor(&mut self) {
-        assert!(self.host().survivor.take().is_some());
+        assert!(self.host().survivors.pop().is_some());
     }
 }
 
 #[test]
 fn no_rollback_waits_for_a_survivor_and_no_later_revision_is_blamed_for_it() {
-    for (hook, bad_change) in
-        [(Hook::Check, "a=bad"), (Hook::Reload, "a=2"), (Hook::Health, "a=sick")]
-    {
+    for (hook, bad_change) in [(Hook::Check, "a=bad"), (Hook::Reload, "a=2")] {
         let mut it = Machine::canary();
         it.apply(&["a=1"]);
         it.soak();
@@ -43,6 +41,42 @@ fn no_rollback_waits_for_a_survivor_and_no_later_revision_is_blamed_for_it() {
     }
 }
 
+/// A canary whose health command has hung with a bad file, and is still running.
+fn canary_with_surviving_probe() -> Machine {
+    let mut it = Machine::canary();
+    it.apply(&["a=1"]);
+    it.soak();
+    it.host().unkillable = Some(Hook::Health);
+    it.apply(&["a=sick"]);
+    it.hooks();
+    it.apply(&[]);
+    assert_eq!(it.host().survivors.len(), 1);
+    it
+}
+
+#[test]
+fn a_surviving_health_command_delays_only_the_next_health_command() {
+    let mut it = canary_with_surviving_probe();
+    assert_eq!((it.files(), it.hooks()), (vec!["a=1".into()], "reload".into()));
+    assert_eq!(it.apply(&["a=3"]), NONE);
+    assert_eq!((it.files(), it.hooks()), (vec!["a=3".into()], "check reload".into()));
+    // No revision passes without its probes.
+    assert!((0..3).all(|_| it.step(News::new()).status.unwrap().report.rollout.soaking));
+    it.end_survivor();
+    assert!(!it.soak().status.unwrap().report.rollout.soaking);
+}
+
+#[test]
+fn a_check_that_survives_beside_a_health_command_blocks_the_next_change() {
+    let mut it = canary_with_surviving_probe();
+    it.host().unkillable = Some(Hook::Check);
+    it.apply(&["a=bad"]);
+    it.apply(&["a=3"]);
+    assert_eq!((it.host().survivors.len(), it.files()), (2, vec!["a=1".into()]));
+    it.end_survivor();
+    assert_eq!((it.apply(&[]).len(), it.files()), (0, vec!["a=3".into()]));
+}
+
 #[test]
 fn a_surviving_reload_stays_a_failure_and_sees_no_unchecked_file() {
     let mut it = Machine::new();
@@ -67,7 +101,7 @@ fn a_bisection_goes_on_after_each_surviving_check() {
         assert!(output.is_undecided && it.step(News::new()).is_undecided);
         it.end_survivor();
         output = it.step(News::new());
-        if it.host().survivor.is_none() {
+        if it.host().survivors.is_empty() {
             break;
         }
     }

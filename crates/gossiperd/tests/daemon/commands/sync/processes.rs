@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use super::*;
 
 #[test]
-fn no_hook_starts_beside_one_that_the_agent_could_not_kill() {
+fn a_hook_that_the_agent_could_not_kill_blocks_all_hooks_unless_it_is_the_health_command() {
     // With `exec`, the signal reaches no process at all.
     let cases = [("check", ""), ("reload", ""), ("reload", "exec"), ("health", "")];
     std::thread::scope(|scope| {
@@ -30,7 +30,8 @@ fn outlive_timeout(hook: &str, prefix: &str) {
     );
     let hooks = ["check", "reload", "health"].map(|name| {
         let rest = if name == hook { &slow } else { "true" };
-        format!("--{name}=[ ! -e running ] || touch overlap; {rest}")
+        let may_overlap = hook == "health" && name != "health";
+        format!("--{name}={may_overlap} || [ ! -e running ] || touch overlap; {rest}")
     });
     let flags = ["--hook-timeout=15s", "--start-grace=1ms", "--health-every=100ms", "--soak=1ms"];
     let flags = Vec::from_iter(hooks.iter().map(String::as_str).chain(flags));
@@ -41,7 +42,16 @@ fn outlive_timeout(hook: &str, prefix: &str) {
     set(&node, "key", "slow");
     agent.wait_for_log(&format!("{hook}: still running after 15s"));
     set(&node, "key", "fast");
-    agent.wait_for_log("held: a hook that the agent can't kill is still running");
+    if hook == "health" {
+        wait_until("the agent has reloaded the new file", || {
+            let log = fs::read_to_string(&agent.log).unwrap();
+            assert!(!log.contains("held:"), "{log}");
+            let (_, since_hang) = log.split_once("still running").unwrap();
+            since_hang.split_once("wrote key").is_some_and(|(_, rest)| rest.contains("reloaded"))
+        });
+    } else {
+        agent.wait_for_log("held: a hook that the agent can't kill is still running");
+    }
     assert!(exists("running"));
     if prefix.is_empty() {
         fs::remove_file(cluster.path("hang")).unwrap();
