@@ -30,6 +30,8 @@ mod peers;
 mod plan;
 mod reporter;
 #[cfg(test)]
+mod seeds;
+#[cfg(test)]
 mod simulation;
 mod stage;
 mod sync_group;

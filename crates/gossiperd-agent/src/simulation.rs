@@ -11,7 +11,7 @@
 //! | the bound within which a change arrives, and the answers of `--wait-applied` | `arrival.rs` |
 //! | the verdicts after a calm fleet has lost machines or nodes | `losses.rs` |
 //!
-//! `SEEDS=0..10000 cargo test -p gossiperd-agent seeds_keep` runs more seeds. A single seed prints its trace.
+//! [`crate::seeds`] says how to run more seeds. A single seed prints its trace.
 
 mod arrival;
 mod checker;
@@ -24,7 +24,6 @@ mod machine;
 mod mishaps;
 
 use std::collections::BTreeMap;
-use std::env;
 
 use gossiper_member::model::random::{Random, hash};
 use gossiperd_api::rollout::stage::{Rule, TAKEN_OUT};
@@ -32,6 +31,7 @@ use gossiperd_api::rollout::stage::{Rule, TAKEN_OUT};
 use self::cluster::Cluster;
 use self::facts::Evidence;
 use self::machine::Machine;
+use crate::seeds;
 
 const STAGES: [&str; 3] = ["canary", "early", "fleet"];
 const KEYS: [&str; 3] = ["a", "b", "c"];
@@ -302,26 +302,16 @@ fn seeds_keep_the_verdicts_true_after_losses() {
 }
 
 fn run_seeds(simulate: fn(u64, bool) -> Judged) {
-    let seeds = env::var("SEEDS").unwrap_or("100..120".into());
-    let number =
-        |text: &str| text.parse::<u64>().expect("SEEDS is a number, or a range such as 0..100");
-    let seeds = seeds.split_once("..").map_or_else(
-        || number(&seeds)..number(&seeds) + 1,
-        |(first, end)| number(first)..number(end),
-    );
-    let failures = seeds.clone().filter_map(|seed| {
-        let error = simulate(seed, seeds.end - seeds.start == 1).err()?;
-        Some(format!("{error}\n  SEEDS={seed} cargo test -p gossiperd-agent seeds_keep\n"))
-    });
-    let failures = String::from_iter(failures.take(8));
-    assert!(failures.is_empty(), "{failures}");
+    let seeds = seeds::chosen_or(100..120);
+    let is_traced = seeds.end - seeds.start == 1;
+    seeds::for_each(seeds, |seed| assert_eq!(simulate(seed, is_traced), Ok(()), "seed {seed}"));
 }
 
 #[test]
 fn seeds_that_have_found_faults_keep_the_rules() {
     let older = SEEDS_BEFORE_ACCIDENTS.into_iter().chain(SEEDS_BEFORE_MISHAPS);
     for seed in older.chain(SEEDS_WITH_ALL_EVENTS) {
-        assert_eq!(simulate(seed, false), Ok(()), "SEEDS={seed}");
+        assert_eq!(simulate(seed, false), Ok(()), "seed {seed}");
     }
 }
 

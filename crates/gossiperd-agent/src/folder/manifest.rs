@@ -114,11 +114,16 @@ mod tests {
 
     use super::*;
     use crate::folder::Record;
+    use crate::seeds;
 
     #[test]
-    fn the_id_is_that_of_all_files_after_any_changes() {
+    fn seeds_keep_the_id_equal_to_that_of_all_files() {
+        seeds::for_each(seeds::chosen_or(1..2), change_files);
+    }
+
+    fn change_files(seed: u64) {
         let (mut random, mut records, mut manifest) =
-            (Random(1), Records::new(), Manifest::default());
+            (Random(seed), Records::new(), Manifest::default());
         for round in 0..300 {
             let diff = Diff::from_iter((0..round % 60).map(|_| {
                 let hash = random.chance(2).then(|| random.below(20).to_string());

@@ -167,16 +167,20 @@ mod tests {
     use super::*;
     use crate::access::Access;
     use crate::folder::Record;
-    use crate::tree;
     use crate::tree::Tree;
+    use crate::{seeds, tree};
 
     #[test]
-    fn after_any_edits_of_a_large_state_the_file_is_one_object_with_that_state() {
+    fn seeds_keep_the_file_of_a_large_state_one_object_with_that_state() {
+        seeds::for_each(seeds::chosen_or(1..2), edit_a_large_state);
+    }
+
+    fn edit_a_large_state(seed: u64) {
         let folder = tempfile::tempdir().unwrap();
         let disk =
             Tree::open(tree::Layout { folder: folder.path().into(), state_dir: None, mode: None })
                 .unwrap();
-        let (mut random, mut store, mut state) = (Random(1), Store::default(), State::default());
+        let (mut random, mut store, mut state) = (Random(seed), Store::default(), State::default());
         let mut rewrites = 0;
         for round in 0..60 {
             let mut edit = Edit::default();
