@@ -110,6 +110,8 @@ impl Session {
             _ if error == DISCARDED => {}
             // A misplaced word can be a token, which the error would quote.
             Name::Unknown(_) if self.is_stranger() => {}
+            // redis-py probes for this feature on each new connection, and works without it.
+            Name::Unknown(name) if name == "client|maint_notifications" => {}
             Name::Known("hello") if error.starts_with(handshake::BAD_OPTION) => {
                 self.outlet.client.note_refusal(Name::Known("hello"), handshake::BAD_OPTION);
             }

@@ -33,6 +33,7 @@ fn each_kind_of_refusal_is_logged_once_and_without_its_arguments() {
         (false, "SET key private", Some("SET")),
         (false, "CLIENT KILL private", Some("CLIENT KILL")),
         (false, "CLIENT LIST", Some("CLIENT LIST")),
+        (false, "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type internal-ip", None),
         (false, "CONFIG GET private", Some("CONFIG")),
         (false, "MULTI", Some("MULTI")),
         (false, "PING", None),
