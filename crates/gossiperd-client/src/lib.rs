@@ -56,11 +56,16 @@ pub fn is_hopeless(error: &Failure) -> bool {
     is_final(error) || refusal(error) == Some(StatusCode::BAD_REQUEST)
 }
 
-/// Warns if the node that has answered last may lack changes, and returns whether it has.
-pub fn warn_if_stale(node: &Remote) -> bool {
-    let Some(status) = node.status().filter(|status| !status.is_caught_up()) else { return false };
-    note(&format!("warning: this may be stale, because {} is {status}", node.origin()));
-    true
+/// Warns if the node that has answered last may lack changes. It warns once, until that node has caught up.
+pub fn warn_if_stale(node: &Remote) {
+    let origin = node.origin();
+    match node.status().filter(|status| !status.is_caught_up()) {
+        Some(status) => notes::warn_once(
+            &origin,
+            &format!("warning: this may be stale, because {origin} is {status}"),
+        ),
+        None => notes::end_warning(&origin),
+    }
 }
 
 /// No code panics while it holds one of these locks.

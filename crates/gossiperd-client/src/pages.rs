@@ -54,10 +54,10 @@ impl<'a> KeyList<'a> {
         prefix: &str,
         mut visit: impl FnMut(&KeyEntry) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let (mut after, mut has_warned) = (String::new(), false);
+        let mut after = String::new();
         loop {
             let page = self.page(prefix, after).await?;
-            has_warned = has_warned || warn_if_stale(self.node);
+            warn_if_stale(self.node);
             // Version 0.4 sends all keys.
             page.keys.iter().filter(|it| it.key().starts_with(prefix)).try_for_each(&mut visit)?;
             if !page.more {
@@ -115,11 +115,11 @@ pub async fn each_topic(
     mut visit: impl FnMut(&Topic) -> Result<(), Failure>,
 ) -> Result<Option<Pinned>, Failure> {
     let mut query = TopicListing { limit: LIMIT, ..TopicListing::default() };
-    let (mut has_warned, mut pinned) = (false, None);
+    let mut pinned = None;
     loop {
         let request = node.request(Method::GET, &["v1", "topics"])?;
         let page: Topics = node.call(request.query(&query)).await?;
-        has_warned = has_warned || warn_if_stale(node);
+        warn_if_stale(node);
         page.topics.iter().try_for_each(&mut visit)?;
         pinned = pinned.or(page.pinned);
         if !page.more {

@@ -12,6 +12,7 @@ use reqwest::{Request, Url};
 
 use super::credentials::authorities;
 use super::errors::cause;
+use crate::notes::warn_once;
 use crate::{Failure, Target, lock, note};
 
 /// Servers close a connection that was idle for some seconds or more. A message that is sent at this
@@ -49,7 +50,9 @@ impl Node {
             let url =
                 url.ok_or_else(|| format!("--url {text}: write it like http://127.0.0.1:8080"))?;
             if args.ca_file.is_some() && url.scheme() == "http" {
-                note("--ca-file has no effect, and nothing is encrypted: --url isn't https://");
+                let line =
+                    "--ca-file has no effect, and nothing is encrypted: --url isn't https://";
+                warn_once("--ca-file", line);
             }
             // Making a client reads all root certificates.
             let is_loopback = is_local(url.authority());

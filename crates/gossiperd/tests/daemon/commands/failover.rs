@@ -151,6 +151,12 @@ fn reads_warn_at_an_isolated_node_and_prefer_a_current_one() {
         let output = run(&words(command, &isolated), "");
         assert!(output.status.success() && stderr(&output).contains("is isolated"), "{output:?}");
     }
+    // `upload` reads several lists.
+    std::fs::create_dir(cluster.path("folder")).unwrap();
+    cluster.write("folder/k", "1");
+    let upload = format!("upload u {} --wait-applied=1ms", cluster.path("folder"));
+    let notes = error_of(&words(&upload, &isolated));
+    assert_eq!(notes.matches("warning: this may be stale").count(), 1, "{notes}");
     let output = run(&words("get t k", &both), "");
     assert_eq!((&output.stdout[..], stderr(&output)), (&b"new"[..], ""));
     assert!(lines.into_iter().any(|line| line == "t k=new"));
