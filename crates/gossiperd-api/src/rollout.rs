@@ -37,5 +37,22 @@ pub fn command(name: &str, arguments: &[&str], flags: &[String]) -> String {
         true => [&["gossiperd", name], &flags[..], &["--"], arguments].concat(),
         false => [&["gossiperd", name], arguments, &flags].concat(),
     };
-    shlex::try_join(words.iter().copied()).unwrap_or_else(|_| words.join(" "))
+    Vec::from_iter(words.into_iter().map(quote)).join(" ")
+}
+
+/// Our output escapes the characters that a terminal would act on, and the shell would take such an escape literally. So
+/// `printf` makes those characters. A line break stays as it is, because `$(…)` would drop it.
+fn quote(word: &str) -> String {
+    let needs_printf = |char: char| {
+        (char.is_control() && char != '\n')
+            || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    let plain = |text| shlex::try_quote(text).expect("NUL is a control character");
+    let (mut quoted, mut start) = (String::new(), 0);
+    for (at, char) in word.match_indices(needs_printf) {
+        let octal = String::from_iter(char.bytes().map(|byte| format!("\\{byte:03o}")));
+        quoted += &format!("{}\"$(printf '{octal}')\"", plain(&word[start..at]));
+        start = at + char.len();
+    }
+    quoted + &plain(&word[start..])
 }
