@@ -26,11 +26,12 @@ use self::answer::Expected;
 use self::credentials::Token;
 use self::errors::{Misses, cause};
 pub use self::errors::{
-    add_doubt, code, explain, is_in_doubt, is_too_old_for, keep_doubt, may_be_rotating, may_pass,
-    not_a_node, reason, refusal,
+    add_advice, add_doubt, code, explain, is_in_doubt, is_too_old_for, keep_doubt, may_be_rotating,
+    may_pass, not_a_node, reason, refusal,
 };
 use self::failover::Choice;
 use self::node::Node;
+pub use self::node::without_credentials;
 use self::search::Search;
 pub use self::status::{Status, has_features};
 use crate::{Failure, Target};

@@ -1,5 +1,6 @@
 //! The commands that use a node's HTTP API.
 
+mod advice;
 mod applied;
 mod batches;
 mod change;

@@ -116,6 +116,17 @@ pub fn add_doubt(error: Failure) -> Failure {
     Failed { reason, is_in_doubt: true }.into()
 }
 
+/// Adds lines of advice to an error. The doubt stays its last sentence, and it keeps its status.
+pub fn add_advice(error: Failure, advice: &str) -> Failure {
+    let is_in_doubt = is_in_doubt(&error);
+    let mut reason = error.downcast::<Failed>().map_or_else(|other| other, |failed| failed.reason);
+    match reason.downcast_mut::<Refused>() {
+        Some(refused) => refused.reason += &format!("\n{advice}"),
+        None => reason = format!("{reason}\n{advice}").into(),
+    }
+    Failed { reason, is_in_doubt }.into()
+}
+
 /// Puts a caller's words around the reason for an error. The doubt stays its last sentence, but its status is lost.
 pub fn explain(error: &Failure, words: impl FnOnce(&Failure) -> String) -> Failure {
     Failed { reason: words(reason(error)).into(), is_in_doubt: is_in_doubt(error) }.into()

@@ -121,6 +121,22 @@ impl Node {
     }
 }
 
+/// The value of one `--url`, for a command that is printed. Placeholders stand for the parts that can have a token.
+pub fn without_credentials(list: &str) -> String {
+    if !list.contains(['@', '?']) {
+        return list.into();
+    }
+    let hide = |text: &str| {
+        let Ok(mut url) = Url::parse(text) else { return "URL".into() };
+        if !url.username().is_empty() || url.password().is_some() {
+            _ = (url.set_username("USER"), url.set_password(Some("PASSWORD")));
+        }
+        url.set_query(url.query().map(|_| "QUERY"));
+        String::from(url)
+    };
+    Vec::from_iter(split(list).into_iter().map(hide)).join(",")
+}
+
 /// Divides a list at commas and spaces. A password or a path may contain those, so they only count before
 /// a scheme, or after a bare host.
 fn split(list: &str) -> Vec<&str> {

@@ -286,3 +286,14 @@ pub(crate) struct WaitApplied {
     #[arg(num_args = 0..=1, require_equals = true)]
     pub(crate) wait_applied: Option<Option<Duration>>,
 }
+
+impl WaitApplied {
+    /// The flag, for a command that this one advises.
+    pub(crate) fn flags(&self) -> Vec<String> {
+        let flag = |time: Option<Duration>| match time {
+            Some(time) => format!("--wait-applied={}", humantime::format_duration(time)),
+            None => "--wait-applied".into(),
+        };
+        self.wait_applied.into_iter().map(flag).collect()
+    }
+}

@@ -8,22 +8,22 @@ use gossiperd_api::request::Prefix;
 use gossiperd_api::rollout::command;
 use gossiperd_api::{KeyEntry, PAYLOAD_MAX};
 use gossiperd_client::pages::each_key;
-use gossiperd_client::remote::{Remote, explain, is_in_doubt, refusal};
+use gossiperd_client::remote::{Remote, explain, idempotency_key, is_in_doubt, refusal};
 use gossiperd_client::write::{Condition, Write};
 use gossiperd_client::{note, warn_if_stale};
 use gossiperd_process::output::print;
 use reqwest::{Method, StatusCode};
 
+use super::advice::{Repeat, connection_flags, flag, may_print, repeat_with_key, write_flags};
 use super::applied::{self, Waiter, Written};
 use super::batches::{Earlier, Job, PARTIAL_ROLLOUT};
 use super::edits::Outdated;
 use super::lines::{byte_order_mark, unreadable};
 use super::progress::{Progress, if_interrupted};
 use super::rollback::Overtaken;
-use super::rollout::connection_flags;
 use super::{confirm, warn_if_isolated, warn_if_pattern, writer};
 use crate::Failure;
-use crate::cli::{ChangeArgs, RemoveArgs, SetArgs};
+use crate::cli::{ChangeArgs, Client, RemoveArgs, SetArgs};
 
 /// How long a node may take to remove a prefix. A million keys take about a minute.
 const REMOVAL_TIME_MAX: Duration = Duration::from_secs(3600);
@@ -34,6 +34,36 @@ fn with_flags<'a>(topic: &'a str, key: &'a str, flags: &'a ChangeArgs) -> Write<
         idempotency_key: flags.idempotency_key.as_deref(),
         ..Write::new(topic, key, flags.reach)
     }
+}
+
+/// Makes the change of one key, and waits as its flags say. `command_with` prints this command with the given flags, if it can.
+async fn change_key(
+    node: &Remote,
+    write: Write<'_>,
+    (change, client): (&ChangeArgs, &Client),
+    command_with: impl FnOnce(Vec<String>) -> Option<String>,
+) -> Result<(), Failure> {
+    let waiter = Waiter::open(&change.wait, client, write.topic).await?;
+    // The write makes its own condition false, so only this key lets another run succeed.
+    let needs_key = write.condition.is_some() && write.idempotency_key.is_none();
+    let own_key = needs_key.then(idempotency_key).transpose()?;
+    let repeat = Repeat(own_key.as_ref().map(|own_key| {
+        let condition = match change.if_match {
+            Some(id) => flag("--if-match", &id.to_string()),
+            None => vec!["--if-absent".into()],
+        };
+        let (wait, others) = (change.wait.flags(), write_flags(change.reach, client));
+        let flags = [condition, flag("--idempotency-key", own_key), wait, others].concat();
+        repeat_with_key(own_key, command_with(flags))
+    }));
+    let (key, is_removal) = (write.key, write.value.is_none());
+    let write = Write { idempotency_key: own_key.as_deref().or(write.idempotency_key), ..write };
+    let answer = write.send(node).await.map_err(|error| repeat.if_in_doubt(error))?;
+    warn_if_isolated(node);
+    confirm(change.reach, &answer).map_err(|error| repeat.after_write(error))?;
+    let written =
+        if is_removal { Written::removal(key, &answer) } else { Written::new(key, &answer) };
+    applied::wait(waiter, vec![written]).await.map_err(|error| repeat.after_write(error))
 }
 
 /// Whether a write was refused, because its condition doesn't hold.
@@ -50,16 +80,17 @@ pub(crate) async fn set(args: SetArgs) -> Result<(), Failure> {
     let mut write = with_flags(&args.key.topic, &args.key.key, &args.change);
     // An invalid name fails before anyone types the value.
     _ = node.request(Method::PUT, &["v1", "topics", write.topic, "keys", write.key])?;
-    write.value = Some(args.value.map_or_else(read_value, |value| Ok(value.into()))?);
+    write.value = Some(args.value.clone().map_or_else(read_value, |value| Ok(value.into()))?);
     write.lifetime = args.lifetime.map(Into::into);
     if args.if_absent {
         write.condition = Some(Condition::Absent);
     }
-    let waiter = Waiter::open(&args.change.wait, &args.key.client, write.topic).await?;
-    let answer = write.send(&node).await?;
-    warn_if_isolated(&node);
-    confirm(args.change.reach, &answer)?;
-    applied::wait(waiter, vec![Written::new(&args.key.key, &answer)]).await
+    let command_with = |mut flags: Vec<String>| {
+        let value = args.value.as_deref().filter(|value| may_print(value))?;
+        flags.extend(args.lifetime.iter().flat_map(|ttl| flag("--ttl", &ttl.to_string())));
+        Some(command("set", &[&args.key.topic, &args.key.key, value], &flags))
+    };
+    change_key(&node, write, (&args.change, &args.key.client), command_with).await
 }
 
 /// A value can be any file, so it keeps its exact bytes.
@@ -103,19 +134,14 @@ fn is_word_with_line_break(value: &[u8]) -> bool {
 pub(crate) async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     warn_if_pattern(&args.topic);
     let node = writer(&args.client, args.change.reach)?;
-    let waiter = Waiter::open(&args.change.wait, &args.client, &args.topic).await?;
-    let Some(key) = &args.key else { return remove_prefix(&node, &args, waiter).await };
-    let answer = with_flags(&args.topic, key, &args.change).send(&node).await?;
-    warn_if_isolated(&node);
-    confirm(args.change.reach, &answer)?;
-    applied::wait(waiter, vec![Written::removal(key, &answer)]).await
+    let Some(key) = &args.key else { return remove_prefix(&node, &args).await };
+    let write = with_flags(&args.topic, key, &args.change);
+    let command_with = |flags: Vec<String>| Some(command("remove", &[&args.topic, key], &flags));
+    change_key(&node, write, (&args.change, &args.client), command_with).await
 }
 
-async fn remove_prefix(
-    node: &Remote,
-    args: &RemoveArgs,
-    waiter: Option<Waiter>,
-) -> Result<(), Failure> {
+async fn remove_prefix(node: &Remote, args: &RemoveArgs) -> Result<(), Failure> {
+    let waiter = Waiter::open(&args.change.wait, &args.client, &args.topic).await?;
     let (topic, reach) = (&*args.topic, args.change.reach);
     let prefix = args.prefix.as_deref().unwrap_or_default();
     let flags = [vec![format!("--prefix={prefix}")], connection_flags(&args.client)].concat();

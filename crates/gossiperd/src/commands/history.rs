@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::time::{Duration, UNIX_EPOCH};
 
 use gossiperd_api::Message;
+use gossiperd_api::rollout::command;
 use gossiperd_client::pages::key_history;
 use gossiperd_client::remote::{Remote, refusal};
 use gossiperd_client::write::{Condition, Write};
@@ -11,8 +12,10 @@ use gossiperd_client::{escape, note, warn_if_stale};
 use gossiperd_process::output::print;
 use reqwest::StatusCode;
 
+use super::advice::{Repeat, write_flags};
 use super::applied::{self, Waiter, Written};
 use super::format::Format;
+use super::progress::if_interrupted;
 use super::{confirm, diff, warn_if_pattern, writer};
 use crate::Failure;
 use crate::cli::{HistoryArgs, KeyArgs, RestoreArgs};
@@ -39,9 +42,7 @@ async fn each_change(
             }
             page => page?,
         };
-        if after.is_empty() {
-            warn_if_stale(node);
-        }
+        warn_if_stale(node);
         for change in page.changes {
             if visit(change)?.is_break() {
                 return Ok(());
@@ -186,10 +187,24 @@ pub(crate) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
         }),
         ..Write::new(&args.key.topic, &args.key.key, args.reach)
     };
-    let answer = write.send(&node).await?;
+    let repeat = Repeat(wanted.is_none().then(|| advice_to_repeat(&args, &earlier.id)));
+    if let Some(advice) = &repeat.0 {
+        if_interrupted(format!("interrupted, perhaps after the value was restored\n{advice}"));
+    }
+    let answer = write.send(&node).await.map_err(|error| repeat.if_in_doubt(error))?;
     note(&format!("restored the value of {}: {shown}", earlier.id));
-    confirm(args.reach, &answer)?;
-    applied::wait(waiter, vec![Written::new(&args.key.key, &answer)]).await
+    confirm(args.reach, &answer).map_err(|error| repeat.after_write(error))?;
+    let written = vec![Written::new(&args.key.key, &answer)];
+    applied::wait(waiter, written).await.map_err(|error| repeat.after_write(error))
+}
+
+fn advice_to_repeat(args: &RestoreArgs, id: &str) -> String {
+    let KeyArgs { topic, key, client } = &args.key;
+    let flags = [args.wait.flags(), write_flags(args.reach, client)].concat();
+    format!(
+        "Without an id, another run can bring back the replaced value. To repeat this restore safely:\n  {}",
+        command("restore", &[topic, key, id], &flags)
+    )
 }
 
 #[cfg(test)]

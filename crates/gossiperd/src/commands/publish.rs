@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use gossiperd_api::Reach;
 use gossiperd_api::answer::{Batch, Sent};
+use gossiperd_api::rollout::command;
 use gossiperd_client::remote::{
-    Remote, add_doubt, explain, idempotency_key, keep_doubt, may_be_rotating, may_pass, reason,
-    refusal,
+    Remote, add_advice, add_doubt, explain, idempotency_key, is_in_doubt, keep_doubt,
+    may_be_rotating, may_pass, reason, refusal,
 };
 use gossiperd_client::{RETRY_PAUSE, note};
 use reqwest::header::HeaderValue;
@@ -17,6 +18,7 @@ use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
+use super::advice::{Repeat, flag, may_print, repeat_with_key, write_flags};
 use super::lines::Lines;
 use super::{confirm, warn_if_pattern, writer};
 use crate::Failure;
@@ -43,14 +45,12 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
             return Err("--idempotency-key needs a newer node: this one would ignore it".into());
         }
         (None, Some(true)) => publisher.key = Some(idempotency_key()?),
+        // Only an error would use this key. Version 0.2 ignores it, and the advised command then says so.
+        (None, None) if args.message.is_some() => publisher.key = Some(idempotency_key()?),
         _ => {}
     }
     if let Some(message) = &args.message {
-        let mut request = publisher.request("messages")?.body(message.clone());
-        if let Some(key) = &publisher.key {
-            request = request.header("idempotency-key", key);
-        }
-        return confirm(args.reach, &publisher.node.call::<Sent>(request).await?);
+        return publisher.publish_argument(message).await;
     }
     if io::stdin().is_terminal() {
         note("type one message per line; Ctrl+D ends");
@@ -63,7 +63,9 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
         };
         // The first line goes alone, so a `--reach` that can't be met publishes no more than that.
         let lines_max = if done > 0 && has_batches == Some(true) { BATCH_LINES } else { 1 };
-        let lines = input.batch(lines_max).map_err(stopped_at)?;
+        let lines = input
+            .batch(lines_max)
+            .map_err(|error| publisher.advise(stopped_at(error), done, has_batches))?;
         if lines.is_empty() {
             return Ok(());
         }
@@ -73,17 +75,21 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
         let answer = publisher.send(&lines, done).await.map_err(|error| {
             // Releases up to 0.11.0 don't say whether they have stored other lines of the batch.
             let is_full = refusal(&error) == Some(StatusCode::INSUFFICIENT_STORAGE);
-            stopped_at(if is_full && lines.len() > 1 { add_doubt(error) } else { error })
+            let error = if is_full && lines.len() > 1 { add_doubt(error) } else { error };
+            publisher.advise(stopped_at(error), done, has_batches)
         })?;
         done += lines.len();
-        confirm(args.reach, answer)
-            .map_err(|error| format!("stopped after line {done}: {error}"))?;
+        confirm(args.reach, answer).map_err(|error| {
+            let stopped = format!("stopped after line {done}: {error}").into();
+            publisher.advise(stopped, done, has_batches)
+        })?;
     }
 }
 
 struct Publisher<'a> {
     node: Remote,
-    /// The idempotency key. With several nodes, the command makes one up, so that it can change nodes.
+    /// The idempotency key. With several nodes, the command makes one up, so that it can change nodes. It also makes one up for a
+    /// single message. For a stream of lines at one node, that would cost the nodes a third more CPU time.
     key: Option<String>,
     args: &'a PublishArgs,
 }
@@ -93,6 +99,58 @@ impl Publisher<'_> {
         let request =
             self.node.request(Method::POST, &["v1", "topics", &self.args.topic, route])?;
         Ok(request.query(&Reach::from(self.args.reach).query()?))
+    }
+
+    async fn publish_argument(&self, message: &str) -> Result<(), Failure> {
+        let mut request = self.request("messages")?.body(message.to_owned());
+        if let Some(key) = &self.key {
+            request = request.header("idempotency-key", key);
+        }
+        let own_key = self.key.as_deref().filter(|_| self.args.idempotency_key.is_none());
+        let repeat =
+            Repeat(own_key.map(|key| {
+                repeat_with_key(key, may_print(message).then(|| self.command(Some(key))))
+            }));
+        let answer = self.node.call::<Sent>(request).await;
+        let answer = answer.map_err(|error| repeat.if_in_doubt(error))?;
+        confirm(self.args.reach, &answer).map_err(|error| repeat.after_write(error))
+    }
+
+    /// Adds how to finish to the error of a run that has published `done` lines of stdin.
+    fn advise(&self, error: Failure, done: usize, has_batches: Option<bool>) -> Failure {
+        let has_published = done > 0 || is_in_doubt(&error);
+        if !has_published || self.args.idempotency_key.is_some() {
+            return error;
+        }
+        let advice = match &self.key {
+            Some(key) => format!(
+                "To publish only the missing lines, give this command the same input within an hour:\n  {}",
+                self.command(Some(key))
+            ),
+            None => {
+                let new_key = idempotency_key().ok().filter(|_| has_batches == Some(true));
+                let risk = match is_in_doubt(&error) {
+                    true => ", which may duplicate the lines of the failed request",
+                    false => "",
+                };
+                format!(
+                    "To publish the rest, give this command the input from line {} on{risk}:\n  {}",
+                    done + 1,
+                    self.command(new_key.as_deref())
+                )
+            }
+        };
+        add_advice(error, &advice)
+    }
+
+    /// The user's command, with this idempotency key.
+    fn command(&self, key: Option<&str>) -> String {
+        let PublishArgs { topic, message, raw, reach, client, .. } = self.args;
+        let mut flags = key.map(|key| flag("--idempotency-key", key)).unwrap_or_default();
+        flags.extend(raw.then(|| "--raw".into()));
+        flags.extend(write_flags(*reach, client));
+        let arguments = Vec::from_iter([&**topic].into_iter().chain(message.as_deref()));
+        command("publish", &arguments, &flags)
     }
 
     /// Tries an empty batch. Version 0.2 has no batches, and ignores idempotency keys. A proxy that

@@ -18,9 +18,9 @@ use gossiperd_client::write::Write;
 
 use crate::Failure;
 use crate::cli::OverrideArgs;
+use crate::commands::advice::connection_flags;
 use crate::commands::applied::{Waiter, Written};
 use crate::commands::format::Format;
-use crate::commands::rollout::connection_flags;
 use crate::commands::{confirm, warn_if_pattern, writer};
 
 /// The key then leaves the topic by itself. An agent that is down for longer meets the gate again.

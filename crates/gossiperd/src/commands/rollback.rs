@@ -17,14 +17,14 @@ use gossiperd_client::revisions::{each_file, fetch_overview, fetch_revisions};
 use gossiperd_client::write::{Condition, Write};
 use gossiperd_process::output::print;
 
-use super::applied::{self, Waiter};
+use super::advice::{Repeat, flag, write_flags};
+use super::applied::{self, Waiter, Written};
 use super::batches::{Earlier, Job, PARTIAL_ROLLOUT};
 use super::progress::{Progress, if_interrupted};
-use super::rollout::connection_flags;
 use super::transfer::{describe, fetch};
 use super::{warn_if_isolated, warn_if_pattern, writer};
 use crate::Failure;
-use crate::cli::RollbackArgs;
+use crate::cli::{ReachArgs, RollbackArgs};
 
 /// Someone has written to the topic since the command has read it.
 #[derive(Debug)]
@@ -51,15 +51,19 @@ struct Present {
     conditions: HashMap<String, Condition>,
     /// The changes that have written these files.
     changes: Earlier,
+    /// The same changes, for waiting.
+    values: Vec<Written>,
 }
 
 /// Fails unless the topic's files are this revision.
 async fn read(node: &Remote, topic: &str, revision: &SetId) -> Result<Present, Failure> {
-    let (mut conditions, mut changes) = (HashMap::new(), Earlier::default());
+    let (mut conditions, mut changes, mut values) =
+        (HashMap::new(), Earlier::default(), Vec::new());
     let visit = |key: &str, it: &Message| {
         conditions.extend(it.id.parse().map(|id| (key.into(), Condition::Matches(id))));
         if key != OVERRIDE_KEY {
             changes.add_value(it);
+            values.push(Written::present(it));
         }
     };
     let (export, _) = fetch(&mut KeyList::new(node, topic, false), "", visit).await?;
@@ -69,7 +73,7 @@ async fn read(node: &Remote, topic: &str, revision: &SetId) -> Result<Present, F
     if id_of(&files) != *revision {
         return Err(Overtaken.into());
     }
-    Ok(Present { files, conditions, changes })
+    Ok(Present { files, conditions, changes, values })
 }
 
 pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
@@ -117,25 +121,46 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     }
     if_interrupted("interrupted before anything was changed");
     let waiter = Waiter::open(&args.wait, &args.client, topic).await?;
-    applied::check_count(waiter.as_ref(), values.len() + removals.len())?;
-    let Present { conditions, mut changes, .. } = read(&node, topic, &overview.revision).await?;
+    // The topic has the revision already, as after a run whose wait has failed. The agents must still apply it.
+    let is_repeated = target == overview.revision;
+    let awaited_count = if is_repeated { present.len() } else { values.len() + removals.len() };
+    applied::check_count(waiter.as_ref(), awaited_count)?;
+    let Present { conditions, mut changes, values: unchanged, .. } =
+        read(&node, topic, &overview.revision).await?;
     // Half a rollback is no revision, and from there, the newest good one is the one that is being undone.
-    let to = vec!["--to".into(), target.short().into()];
-    let flags = [to, args.reach.flags(), connection_flags(&args.client)].concat();
-    let finish = command("rollback", &[topic], &flags);
+    let finish = command_for(&args, &target, args.reach);
     let writes =
         Vec::from_iter(values.iter().chain(&removals).map(|step| write(&args, step, &conditions)));
     let (progress, advice) = (Progress::new(), format!("To finish: {finish}"));
     let risk = format!("{PARTIAL_ROLLOUT}. {advice}");
-    let job = Job { risk: Some(&risk), ..Job::new(&node, topic, args.reach, &progress, &advice) };
+    let two_nodes = ReachArgs { nodes: Some(2), ..args.reach };
+    let job = Job {
+        risk: Some(&risk),
+        replicating_command: Some(command_for(&args, &target, two_nodes)),
+        ..Job::new(&node, topic, args.reach, &progress, &advice)
+    };
     let written = job.write_all(writes, |_| {}).await?;
+    let repeat = format!("To repeat this rollback, and not choose another revision:\n  {finish}");
+    if_interrupted(format!("interrupted after all changes were stored\n{repeat}"));
     job.list_removals(&mut changes, "", |key| key != OVERRIDE_KEY).await?;
     changes.leave_out(&written);
     job.verify(&changes).await?;
     drop(progress);
     warn_if_isolated(&node);
     note(&format!("returned {way}"));
-    applied::wait(waiter, written).await
+    let (awaited, repeat) = (
+        if is_repeated { unchanged } else { written },
+        Repeat(args.to.is_none().then_some(repeat)),
+    );
+    applied::wait(waiter, awaited).await.map_err(|error| repeat.after_write(error))
+}
+
+/// The command that returns to this revision, whatever the topic has by then.
+fn command_for(args: &RollbackArgs, target: &SetId, reach: ReachArgs) -> String {
+    let (to, yes) =
+        (flag("--to", target.short()), Vec::from_iter(args.yes.then(|| "--yes".into())));
+    let flags = [to, yes, args.wait.flags(), write_flags(reach, &args.client)].concat();
+    command("rollback", &[&args.topic], &flags)
 }
 
 async fn find_revision(node: &Remote, topic: &str, digits: &str) -> Result<SetId, Failure> {

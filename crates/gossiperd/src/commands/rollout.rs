@@ -1,7 +1,6 @@
 //! `gossiperd rollout`.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::time::{Duration, UNIX_EPOCH};
 
 use gossiperd_api::rollout::stage::SetId;
@@ -12,28 +11,14 @@ use gossiperd_client::revisions::{fetch_overview, fetch_revisions};
 use gossiperd_client::{escape, warn_if_stale};
 use gossiperd_process::output::print;
 
+use super::advice::connection_flags;
 use super::format::Format;
 use super::warn_if_pattern;
 use crate::Failure;
-use crate::cli::{Client, RolloutArgs};
+use crate::cli::RolloutArgs;
 
 /// A stage shows this many of the files that differ.
 const FILES_SHOWN: usize = 20;
-
-/// The flags that another command needs to reach the same cluster. It inherits those in the environment.
-pub(super) fn connection_flags(client: &Client) -> Vec<String> {
-    let urls = client.urls.iter().map(|url| ("--url", url.clone()));
-    let files = [("--token-file", &client.token_file), ("--ca-file", &client.ca_file)];
-    let files = files
-        .into_iter()
-        .filter_map(|(flag, path)| Some((flag, path.as_ref()?.display().to_string())));
-    let is_given =
-        |flag| env::args_os().any(|it| it.to_string_lossy().split('=').next() == Some(flag));
-    urls.chain(files)
-        .filter(|it| is_given(it.0))
-        .flat_map(|(flag, value)| [flag.into(), value])
-        .collect()
-}
 
 /// `gossiperd rollout`.
 pub(crate) async fn rollout(args: RolloutArgs) -> Result<(), Failure> {

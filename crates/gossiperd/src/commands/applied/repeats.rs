@@ -12,8 +12,8 @@ use gossiperd_client::{agents, note};
 
 use super::Written;
 use crate::cli::ImportArgs;
+use crate::commands::advice::connection_flags;
 use crate::commands::format::Format;
-use crate::commands::rollout::connection_flags;
 
 /// Advice has at most this many commands.
 const COMMANDS_MAX: usize = 10;

@@ -4,6 +4,7 @@
 
 mod doubt;
 mod reach;
+mod repeat;
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
