@@ -42,7 +42,8 @@ const DEAD_AFTER: u64 = 15;
 const HOOK_TIMEOUT: u64 = 20;
 const SEEDS_BEFORE_ACCIDENTS: [u64; 6] = [301_908, 302_174, 307_235, 308_533, 745_367, 745_731];
 const SEEDS_BEFORE_MISHAPS: [u64; 5] = [910_293, 2_000_745, 2_002_493, 2_007_221, 3_000_521];
-const SEEDS_WITH_ALL_EVENTS: [u64; 5] = [7_001_391, 7_001_506, 7_005_754, 7_006_134, 7_007_315];
+const SEEDS_WITH_ALL_EVENTS: [u64; 6] =
+    [7_001_391, 7_001_506, 7_005_754, 7_006_134, 7_007_315, 14_402_419];
 
 /// Keys with their values. The first word of a value says how a service takes it.
 type Files = BTreeMap<String, String>;

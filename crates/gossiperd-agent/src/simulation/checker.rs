@@ -263,7 +263,8 @@ impl Checker {
         let is_unheard =
             |soaked_at: u64| self.heard.get(files).is_none_or(|at| soaked_at >= at + SOAK);
         let has_soaked = |it: &Evidence| it.files == *files && it.soaked_at.is_some_and(is_fresh);
-        let has_proof = |stage| live.iter().any(|(_, it)| it.stage == stage && has_soaked(it));
+        let has_proof =
+            |stage| shared.behind_heartbeats.values().any(|it| it.stage == stage && has_soaked(it));
         let soaked_at = self.maybe_good.get(files).copied().max(self.soak_of_stage(files, facts));
         if soaked_at.is_some_and(|at| is_fresh(at) && is_unheard(at)) {
             return ensure(!is_failing, 2, "it returns to what an earlier stage fails with", files);

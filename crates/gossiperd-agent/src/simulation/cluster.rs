@@ -41,6 +41,9 @@ pub(super) struct Shared {
     /// Only for the checker: the truth about each machine when it last reported, or when it left.
     pub(super) evidence: BTreeMap<String, Evidence>,
     pub(super) left: Vec<Evidence>,
+    /// The same truth under the key of each heartbeat. A replacement with another folder takes over the name's report, but the
+    /// heartbeat of its predecessor lasts until it expires.
+    pub(super) behind_heartbeats: BTreeMap<String, Evidence>,
     pub(super) holds: Holds,
 }
 
@@ -58,6 +61,7 @@ impl Shared {
         self.now = now;
         for (key, _) in self.expiries.extract_if(.., |_, end| *end <= now) {
             self.roster.heartbeats.remove(&key);
+            self.behind_heartbeats.remove(&key);
             self.edition += 1;
         }
     }

@@ -226,6 +226,7 @@ impl Machine {
             shared.roster.hear(&departure.key(), &serde_json::to_vec(&departure).unwrap());
         }
         shared.roster.heartbeats.remove(&self.heartbeat_key());
+        shared.behind_heartbeats.remove(&self.heartbeat_key());
         shared.remove_report(&self.name);
         shared.left.push(self.checker.evidence.clone());
         if let Some(report) = status.last_report() {
@@ -477,6 +478,7 @@ impl Machine {
         }
         cluster.reports.insert(self.name.clone(), Report { heartbeats: true, ..status.report });
         shared.evidence.insert(self.name.clone(), self.checker.evidence.clone());
+        shared.behind_heartbeats.insert(self.heartbeat_key(), self.checker.evidence.clone());
         shared.holds.on_report(&self.name);
         if let Some(rollback) = self.checker.unreported.take() {
             shared.holds.on_failure(&self.name, rollback);
