@@ -9,6 +9,9 @@ use log::{debug, warn};
 
 use crate::running::Running;
 
+/// Shows a reader who has pasted a bare body, or a message of several lines, what the node expects.
+const WHOLE_LINE: &str = r#"{"src":"c1","dest":"n1","body":{"type":"read","msg_id":1}}"#;
+
 /// The settings of a node at its start.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -29,7 +32,7 @@ impl Default for Settings {
 /// The number of lines read, and of those that were skipped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LineCounts {
-    /// Lines read, with those below.
+    /// Lines read, with empty lines and those below.
     pub read: u64,
     /// Lines that were not JSON, not an envelope, or too long. Each is logged with its number.
     pub rejected: u64,
@@ -53,16 +56,20 @@ impl Session {
         Self { settings, lines: LineCounts::default(), running: None }
     }
 
-    /// Handles a line without its line feed, and appends the node's messages to `out`.
+    /// Handles a line without its line feed, and appends the node's messages to `out`. An empty line is ignored.
     ///
     /// # Panics
     ///
     /// If `now` is earlier than it was.
     pub fn on_line(&mut self, now: Instant, line: &[u8], out: &mut Vec<u8>) {
         self.lines.read += 1;
+        if line.trim_ascii_start().is_empty() {
+            return;
+        }
         match Envelope::decode(line) {
             Ok(envelope) => self.on_envelope(now, &envelope, out),
-            Err(error) => self.reject(&error),
+            Err(error @ LineError::TooLong) => self.reject(&error),
+            Err(error) => self.reject(&format!("{error}. A whole line looks like {WHOLE_LINE}")),
         }
     }
 

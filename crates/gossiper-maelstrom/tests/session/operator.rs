@@ -72,6 +72,25 @@ fn the_log_explains_each_line_that_is_skipped_or_refused() {
 }
 
 #[test]
+fn a_bare_body_is_shown_a_line_that_works_and_an_empty_line_is_ignored() {
+    let mut host = Host::new(Settings::default());
+    host.ask(r#""type":"init","node_id":"n1","node_ids":["n1"]"#);
+    let mut out = Vec::new();
+    let log = log_of(|| {
+        for line in ["", " \t\r", r#"{"type":"failure_stats","msg_id":2}"#] {
+            host.session.on_line(host.now, line.as_bytes(), &mut out);
+        }
+    });
+    let [warning] = &log[..] else { panic!("{log:#?}") };
+    assert!(warning.starts_with("WARN input line 4 is skipped"), "{warning}");
+    assert_eq!(host.session.line_counts(), LineCounts { read: 4, rejected: 1 });
+
+    let (_, example) = warning.split_once("A whole line looks like ").unwrap();
+    host.session.on_line(host.now, example.as_bytes(), &mut out);
+    assert!(String::from_utf8(out).unwrap().contains("read_ok"));
+}
+
+#[test]
 fn the_log_says_where_a_value_goes_when_a_neighbor_is_silent() {
     for (behind, ending) in [
         (0, "no other node needs it"),
