@@ -43,7 +43,8 @@ impl<'a> Envelope<'a> {
 
 #[cold]
 fn malformed<'a, T: Typed<'a>>(field: Field, got: Option<&str>) -> BodyError {
-    BodyError::Malformed(mismatch(&format!("`{}`", field.name()), T::EXPECTED, got))
+    let expected = if got.is_some() { T::EXPECTED } else { T::EXPECTED_IF_MISSING };
+    BodyError::Malformed(mismatch(&format!("`{}`", field.name()), expected, got))
 }
 
 /// Reads the message of this `kind`. The kinds are compared one after the other, so the frequent

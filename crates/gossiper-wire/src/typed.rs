@@ -21,6 +21,8 @@ use crate::value::Value;
 pub(crate) trait Typed<'a>: Sized {
     /// The expected type, for error messages.
     const EXPECTED: &'static str;
+    /// The same for a missing field, without limits that would puzzle its sender.
+    const EXPECTED_IF_MISSING: &'static str = Self::EXPECTED;
 
     /// Reads the text of one JSON value.
     fn read(text: &'a str) -> Option<Self>;
@@ -146,6 +148,7 @@ impl<'a> Typed<'a> for Vec<(Cow<'a, str>, Vec<Cow<'a, str>>)> {
 
 impl<'a> Typed<'a> for Value<'a> {
     const EXPECTED: &'static str = "a value nested at most 127 deep";
+    const EXPECTED_IF_MISSING: &'static str = "any JSON value, such as 42";
 
     #[inline]
     fn read(text: &'a str) -> Option<Self> {

@@ -387,3 +387,10 @@ fn a_value_may_be_as_deep_as_the_limit_and_no_deeper() {
     let start = format!("`message` must be a value nested at most {VALUE_DEPTH_MAX} deep, got [[[");
     assert!(error.text().starts_with(&start), "{}", error.text());
 }
+
+#[test]
+fn a_missing_value_is_not_told_of_the_limit_on_nesting() {
+    let request = line(r#"{"type": "broadcast"}"#);
+    let error = Envelope::decode(request.as_bytes()).unwrap().body().unwrap_err();
+    assert_eq!(error.text(), "`message` is missing, expected any JSON value, such as 42");
+}
