@@ -52,13 +52,14 @@ pub fn duration_or_zero(text: &str) -> Result<Duration, String> {
         return Ok(Duration::ZERO);
     }
     humantime::parse_duration(text)
-        .map_err(|error| format!("{error}; write a time such as 100ms, or 0s for none"))
+        .map_err(|_| "write a time with its unit, such as 100ms, or 0s for none".into())
 }
 
 /// Parses a time with a unit, of at least a millisecond.
 pub fn duration(text: &str) -> Result<Duration, String> {
+    // The parser's own error would suggest "0sec or 0ms" for 0.5, and both are too short.
     let duration = humantime::parse_duration(text)
-        .map_err(|error| format!("{error}; write a time such as 500ms, 2s, or 1m"))?;
+        .map_err(|_| "write a time with its unit, such as 500ms, 2s, or 1m")?;
     if duration < Duration::from_millis(1) {
         return Err("it must be at least 1ms".into());
     }
@@ -75,5 +76,14 @@ mod tests {
         assert!(duration("999us").is_err() && duration("0s").is_err() && duration("5").is_err());
         assert_eq!(positive("3"), Ok(3));
         assert!(positive("0").is_err() && positive("-1").is_err() && positive("x").is_err());
+    }
+
+    #[test]
+    fn a_time_without_a_unit_is_shown_only_valid_times() {
+        assert_eq!(
+            duration("0.5").unwrap_err(),
+            "write a time with its unit, such as 500ms, 2s, or 1m"
+        );
+        assert!(duration_or_zero("0.5").unwrap_err().starts_with("write a time with its unit"));
     }
 }
