@@ -27,7 +27,7 @@ const RESULTS: &str = "Results";
 ///
 /// Runs any node program as real processes over a simulated network, under load
 /// and faults, and judges it. Flags, defaults, and verdict are Maelstrom's, but the
-/// checker is stricter: for example, values that circle forever fail the run.
+/// checker is stricter: for example, every node must end up with every value.
 ///
 ///   gossiper test                             tests gossiper's own node
 ///   gossiper test ./node.py --challenge 3     tests yours against 3a to 3e

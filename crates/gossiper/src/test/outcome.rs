@@ -8,8 +8,6 @@ use gossiper_lab::verdict::Verdict;
 
 use super::summary::colored;
 
-/// Follows "undecided, because".
-pub(super) const TOO_SLOW: &str = "this machine was too slow";
 /// Follows a pass in virtual time, which can hide a deadlock.
 pub(super) const RACES: &str =
     "This ran in virtual time. Real time also tries races between threads: leave out --virtual.";
@@ -20,15 +18,23 @@ const LIMITS: [&str; 3] = ["messages/op", "median", "maximum"];
 const NO_PARTITIONS: &str =
     "  This run hasn't tried partitions, which 3d and 3e also demand. --challenge 3 tries them.\n";
 
+/// The words that follow "undecided, because", if the machine or gossiper itself can explain a failure.
+pub(super) fn excuse(results: &Results, files: &Files) -> Option<&'static str> {
+    let slow = files.blames_machine(results).then_some("this machine was too slow");
+    slow.or(files
+        .blames_trial(results)
+        .then_some("the search for circling values disturbed the nodes"))
+}
+
 /// The line with the outcome. Most runs without a challenge have none.
 pub(super) fn headline(results: &Results, files: &Files) -> String {
-    let slow = files.blames_machine(results).then(|| format!("undecided, because {TOO_SLOW}"));
+    let excused = excuse(results, files).map(|why| format!("undecided, because {why}"));
     let Some(challenge) = &results.challenge else {
-        return slow
+        return excused
             .map_or(String::new(), |it| format!("Result: {}\n", colored(Verdict::Unknown, &it)));
     };
     let verdict = challenge.verdict(results.figures.valid);
-    let outcome = slow.unwrap_or_else(|| match verdict {
+    let outcome = excused.unwrap_or_else(|| match verdict {
         Some(Verdict::Valid) => "passed".to_owned(),
         Some(Verdict::Invalid) => "not passed".to_owned(),
         Some(Verdict::Unknown) => "undecided".to_owned(),

@@ -4,11 +4,10 @@
 use super::Run;
 use super::explain::Examiner;
 use super::gaps::{Dropped, Gaps};
-use super::repeats::Repeat;
 use super::silence::Hanging;
 use crate::propagation::Spread;
 use crate::text;
-use crate::verdict::Reason;
+use crate::verdict::{Reason, What};
 
 /// Messages per value, divided by the square of the number of nodes, from which on something is
 /// wrong. A flood over all links stays below 1.
@@ -53,13 +52,12 @@ impl Run {
             return vec![cause];
         }
         if self.is_storm(evidence) {
-            return vec![Cause::new(self.storm_text(evidence), None)];
+            return vec![self.flood_cause(), Cause::new(self.storm_text(evidence), None)];
         }
         // Retries into a partition can be many, and don't explain a value that the partition lost.
         let is_lost_in_fault = evidence.gaps.are_overdue() && self.messages_dropped() > 0;
         if self.is_flooded(evidence.spreads) && !is_lost_in_fault {
-            let value = self.repeats.worst().map(|repeat| repeat.value);
-            return vec![Cause::new(self.flood_text(evidence.spreads.len()), value)];
+            return vec![self.flood_cause()];
         }
         let is_unanswered = self.unanswered.iter().any(|&count| count > 0);
         if self.has_ids && is_unanswered && self.messages_dropped() > 0 {
@@ -94,12 +92,14 @@ impl Run {
         causes.into_iter().map(|(_, cause)| cause).collect()
     }
 
-    /// Whether the nodes send each other far more messages than any protocol needs.
+    /// Whether the nodes send each other far more messages than any protocol needs, or more than the network holds.
     pub(super) fn is_flooded(&self, spreads: &[Spread]) -> bool {
         let (nodes, values) = (self.config.nodes.len() as u64, spreads.len() as u64);
         let seconds = self.since_start(self.now).0 / 1_000_000_000;
         let most = STORM_FACTOR * nodes * nodes * (values + nodes + VALUES_PER_S * seconds);
-        spreads.iter().any(|spread| spread.is_acknowledged) && self.journal.servers.messages > most
+        let has_values = spreads.iter().any(|spread| spread.is_acknowledged);
+        let has_overflowed = self.misconducts.list().iter().any(|it| *it.what() == What::Flooded);
+        has_overflowed || has_values && self.journal.servers.messages > most
     }
 
     /// Whether the silent nodes don't hang, but are busy with a flood: each has had more requests from its peers than a flood
@@ -116,44 +116,10 @@ impl Run {
         let names: Vec<&str> = nodes.clone().map(|it| &*self.config.nodes[it.node]).collect();
         let since = nodes.map(|it| self.since_start(it.since)).max().unwrap_or_default();
         format!(
-            "Your nodes flood the network: {} messages for {} values. From {:.1} s on, {} left clients without \
-             an answer.",
-            self.journal.servers.messages,
-            evidence.spreads.len(),
+            "From {:.1} s on, {} left clients without an answer.",
             since.0 as f64 / 1e9,
             text::names(&names)
         )
-    }
-
-    fn flood_text(&self, values: usize) -> String {
-        let messages = self.journal.servers.messages;
-        let flood =
-            format!("Your nodes flood the network: {messages} messages for {values} values");
-        if self.repeats.are_mostly_empty() {
-            return format!(
-                "{flood}, and most of them seem to contain none. Send a message only when there is \
-                 something new in it."
-            );
-        }
-        let Some(repeat) = self.repeats.worst() else {
-            return format!("{flood}.");
-        };
-        let Repeat { from, to, value, times, is_forwarding, is_answered } = repeat;
-        let [from, to] = [from, to].map(|node| &self.config.nodes[node]);
-        // The number may mean something else.
-        let example = format!("{from} sent {to} at least {times} messages that contain {value}");
-        match (is_forwarding, is_answered) {
-            // Only a trial can tell whether copies or a timer make a node send.
-            (true, _) => format!("{flood}. For example, {example}."),
-            (false, true) => format!(
-                "{flood}. For example, {example}, although {to} acknowledges them. Wait a second for \
-                 the acknowledgement before you send a value again, and stop when it arrives."
-            ),
-            (false, false) => format!(
-                "{flood}. For example, {example}. Let a node acknowledge each value that it gets, \
-                 and send a value again only until then."
-            ),
-        }
     }
 
     /// A sentence about the nodes that answer nothing, or one for each type of request.

@@ -8,7 +8,7 @@ use super::cause::Evidence;
 use super::explain::Examiner;
 use super::gaps::Gaps;
 use super::journal::Volume;
-use super::message::Message;
+use super::limits::Disturbance;
 use super::remarks::{CIRCLING, DRIVEN, NOT_OVERDUE, STRICTER_ON_SILENCE, STRICTER_ON_VALUES};
 use super::results::{
     About, Dropped, Files, HostFigures, NodeFigures, PhasesMs, Plan, Results, TypeFigures,
@@ -19,7 +19,6 @@ use crate::fault::FaultPlan;
 use crate::figures::{Figures, Net, Ops, Quantiles, Set, Traffic};
 use crate::history::Operation;
 use crate::load::{UNIQUE_IDS, Workload};
-use crate::network::Envelope;
 use crate::propagation::{Spread, quantiles};
 use crate::verdict::{self, Judgement, Reason, Terms, Topic, Verdict, judge_excusing};
 
@@ -27,26 +26,22 @@ use crate::verdict::{self, Judgement, Reason, Terms, Topic, Verdict, judge_excus
 const FORMAT: u32 = 1;
 
 impl Run {
-    /// Writes the last lines of `net.jsonl`, and takes the messages that are still in flight off the network.
-    pub(super) fn close_journal(&mut self) -> Vec<Envelope<Message>> {
+    /// Writes the last lines of `net.jsonl`, for the messages that are still in flight.
+    fn close_journal(&mut self) {
         self.abandon_trial();
         self.move_messages();
         let start = self.phases.main.unwrap_or(self.now);
-        let in_flight = self.wire.abandon();
-        for envelope in &in_flight {
+        for envelope in &self.wire.abandon() {
             self.journal.write(envelope, None, start, &self.kinds);
             self.machine
                 .sends
                 .on_under_way(&envelope.payload.reading.values, self.since_start(self.now));
         }
-        in_flight
     }
 
     /// Ends the run and judges it. Completes `net.jsonl`.
     pub fn finish(mut self, about: About) -> (Results, Files) {
-        if self.epilogue.is_none() {
-            self.close_journal();
-        }
+        self.close_journal();
         let journal_error = self.journal.finish();
         let dropped = self.settle();
         let mut spreads = self.propagation.spreads();
@@ -72,7 +67,7 @@ impl Run {
         // An undecided run keeps what was observed, and accuses no node.
         let excuse = self.excuse(&judgement, &evidence);
         let excused = excuse.map(|excuse| [vec![excuse.into()], reasons.clone()].concat());
-        let is_excused = excused.is_some();
+        let trial_excuse = self.trial_excuse(&evidence);
         let examiner = Examiner::new(&self);
         let causes = self.causes(&evidence, &examiner);
         let example = match causes.first() {
@@ -91,7 +86,7 @@ impl Run {
             Some(_) => spreads.iter().filter(|spread| judgement.is_missing(spread)).count() as u64,
         };
         if !hanging.is_empty() || gaps.are_overdue() {
-            let is_stricter = judgement.verdict == Verdict::Valid;
+            let is_stricter = judgement.verdict == Verdict::Valid && trial_excuse.is_none();
             let why = if hanging.is_empty() { STRICTER_ON_VALUES } else { STRICTER_ON_SILENCE };
             reasons.extend(is_stricter.then(|| why.into()));
             judgement.verdict = Verdict::Invalid;
@@ -105,11 +100,18 @@ impl Run {
             reasons.insert(0, CIRCLING.into());
         }
         self.tell_cut(&mut judgement, &mut reasons);
+        let mut excused_by = None;
         if let Some(excused) = excused {
             (judgement.verdict, reasons) = (Verdict::Unknown, excused);
+            excused_by = Some(Disturbance::Machine);
         }
         self.tell_traceback(&mut reasons, self.is_explained_by_traceback(&evidence));
-        reasons.extend(self.disturbance_text().map(Reason::from));
+        if let Some(excuse) = trial_excuse.filter(|_| judgement.verdict == Verdict::Invalid) {
+            (judgement.verdict, excused_by) = (Verdict::Unknown, Some(Disturbance::Trial));
+            reasons.insert(0, excuse.into());
+        } else {
+            reasons.extend(self.disturbance_text().map(Reason::from));
+        }
         if let Some(error) = journal_error {
             reasons.push(format!("net.jsonl is not complete: {error}.").into());
         }
@@ -145,14 +147,14 @@ impl Run {
                 lateness_ms,
                 probes: self.probes.asked(),
             },
-            is_crash: matches!(self.cut, Some(Cut::Crashed(_))) && !is_excused,
+            is_crash: matches!(self.cut, Some(Cut::Crashed(_))) && excused_by.is_none(),
         };
         explanation.reasons = reasons;
         let values = self.value_lines(&judgement, &spreads);
         // These faults come from a valid plan.
         let faults = FaultPlan::new(self.config.nodes.len(), self.applied).unwrap_or_default();
         let history = self.history;
-        let files = Files { history, faults, values, example, is_excused, allowances, explanation };
+        let files = Files { history, faults, values, example, excused_by, allowances, explanation };
         if let Some((challenge, deviations)) = about.challenge {
             files.judge(&mut results, challenge, deviations);
         }

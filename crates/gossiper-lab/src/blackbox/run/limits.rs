@@ -1,4 +1,4 @@
-//! Holds a run against the limits of a challenge, and allows for a slow machine and for early trials.
+//! Holds a run against the limits of a challenge, and allows for a slow machine and for trials.
 //!
 //! For each limited figure, the run estimates the lowest value that it might have had without
 //! such a disturbance. A missed limit fails the challenge only if that estimate misses the limit, too.
@@ -24,8 +24,9 @@ const SAMPLE_SHARE: f64 = 0.7;
 const TRIAL: &str = "gossiper held back repeated messages to look for circling values, which can explain the missed \
                      limits. To avoid that, let your nodes repeat their values less often.";
 
+/// An influence on a run that isn't the nodes' fault.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Disturbance {
+pub(super) enum Disturbance {
     Machine,
     Trial,
 }
@@ -69,15 +70,17 @@ impl Files {
     /// Whether these results of the run are undecided because the machine was too slow. Internal.
     #[doc(hidden)]
     pub fn blames_machine(&self, results: &Results) -> bool {
-        // Only a valid run has an allowance.
-        self.is_excused
-            || self.granted(results).is_some_and(|it| it.disturbance == Disturbance::Machine)
+        self.disturbance(results) == Some(Disturbance::Machine)
     }
 
     /// Whether these results of the run are undecided because of a trial for circling values. Internal.
     #[doc(hidden)]
     pub fn blames_trial(&self, results: &Results) -> bool {
-        self.granted(results).is_some_and(|it| it.disturbance == Disturbance::Trial)
+        self.disturbance(results) == Some(Disturbance::Trial)
+    }
+
+    fn disturbance(&self, results: &Results) -> Option<Disturbance> {
+        self.excused_by.or_else(|| Some(self.granted(results)?.disturbance))
     }
 }
 
@@ -88,7 +91,7 @@ impl Run {
         machine.into_iter().chain(self.trial_allowance(figures, judgement)).collect()
     }
 
-    /// `None` unless the run is valid, and an early trial has held messages. Nodes may need long to catch up after that, so
+    /// `None` unless the run is valid, and a trial has held messages. Nodes may need long to catch up after that, so
     /// only the waits before the first trial count, and the messages of the seconds in which nothing was held.
     fn trial_allowance(&self, figures: &Figures, judgement: &Judgement) -> Option<Allowance> {
         let held = self.disturbed().filter(|_| figures.valid == Verdict::Valid)?;

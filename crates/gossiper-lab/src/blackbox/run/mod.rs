@@ -9,8 +9,7 @@
 //! Each node gets `init`, and each worker sends its node `topology`. In the **main** phase,
 //! operations and faults happen. In the **drain**, the last operations finish. Then all faults end,
 //! and the nodes have a **quiet** time to recover. At last, each worker does a **final** read. An
-//! echo run has neither a quiet time nor final reads. If values may be circling, the nodes then run
-//! on for a few seconds, in which nothing is measured.
+//! echo run has neither a quiet time nor final reads.
 //!
 //! # What ends a run early
 //!
@@ -40,7 +39,6 @@ mod operations;
 mod phases;
 mod probes;
 mod remarks;
-mod repeats;
 mod results;
 mod rhythm;
 mod sends;
@@ -60,7 +58,7 @@ use std::time::Duration;
 
 use gossiper_core::Instant;
 
-use self::circling::{Circling, Epilogue};
+use self::circling::Circling;
 use self::clients::{Asked, Clients};
 pub use self::config::RunConfig;
 use self::experiment::Experiment;
@@ -74,7 +72,6 @@ pub use self::phases::Phase;
 use self::phases::Phases;
 use self::probes::Probes;
 use self::remarks::ErrorReplies;
-use self::repeats::Repeats;
 pub use self::results::{About, Files, Results, ValueLine};
 use self::silence::Silences;
 use crate::dialect::Dialect;
@@ -175,11 +172,8 @@ pub struct Run {
     /// The number of operations that each node left unanswered without a fault.
     unanswered: Vec<u32>,
     silences: Silences,
-    repeats: Repeats,
     flow: Flow,
     circling: Circling,
-    /// Once this is set, `now` and all records stay as they are.
-    epilogue: Option<Epilogue>,
     /// The bytes of the messages whose values were counted.
     counted_bytes: usize,
     errors: ErrorReplies,
@@ -245,10 +239,8 @@ impl Run {
             pauses: vec![0; nodes],
             unanswered: vec![0; nodes],
             silences: Silences::new(nodes),
-            repeats: Repeats::default(),
             flow: Flow::new(nodes),
             circling: Circling::default(),
-            epilogue: None,
             counted_bytes: 0,
             errors: ErrorReplies::default(),
             unfinished: vec![Vec::new(); nodes],
@@ -328,8 +320,8 @@ impl Run {
 
     /// When to call [`Self::advance`] next; `None` when the run is over.
     pub fn next_event(&self) -> Option<Instant> {
-        if self.phase == Phase::Over || self.epilogue.is_some() {
-            return self.next_in_epilogue();
+        if self.phase == Phase::Over {
+            return None;
         }
         self.next_operation().into_iter().chain(self.next_step()).min()
     }
@@ -355,10 +347,6 @@ impl Run {
     /// This and the methods below panic if time goes backwards or a node doesn't exist.
     pub fn advance(&mut self, now: Instant) {
         assert!(now >= self.now, "time went back from {:?} to {now:?}", self.now);
-        if self.epilogue.is_some() {
-            return self.advance_epilogue(now);
-        }
-        let was_over = self.phase == Phase::Over;
         self.step_until(now);
         // An operation starts now, even if it was due earlier. Otherwise a late host would make
         // values seem older than they are.
@@ -366,16 +354,12 @@ impl Run {
             self.begin_operation();
         }
         self.step_until(now);
-        if self.phase == Phase::Over && !was_over {
-            self.begin_epilogue();
-        }
     }
 
     /// A node has ended by itself with this `status`. The host must have passed on all lines that
     /// it printed. `stderr` has its last lines of stderr.
     pub fn on_exit(&mut self, now: Instant, node: usize, status: &str, stderr: &str) {
         self.advance(now);
-        self.end_epilogue();
         if self.phase == Phase::Over {
             return;
         }
@@ -389,7 +373,6 @@ impl Run {
     /// The host can't go on with a node. `cause` is a sentence.
     pub fn on_failure(&mut self, now: Instant, node: usize, cause: String) {
         self.advance(now);
-        self.end_epilogue();
         self.end_because_of(node, Cut::Stopped(cause.into()));
     }
 

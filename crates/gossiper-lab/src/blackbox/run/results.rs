@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::explain::Explanation;
+use super::limits::{Allowance, Disturbance};
 use crate::challenge::{Challenge, Outcome};
 use crate::fault::FaultPlan;
 use crate::figures::{Figures, Ops, Quantiles};
@@ -189,9 +190,9 @@ pub struct Files {
     pub(super) values: Vec<ValueLine>,
     /// The value that shows best what went wrong.
     pub(super) example: Option<u32>,
-    /// Whether a slow machine explains why the run isn't valid.
-    pub(super) is_excused: bool,
-    pub(super) allowances: Vec<super::limits::Allowance>,
+    /// The disturbance that can explain why the run isn't valid.
+    pub(super) excused_by: Option<Disturbance>,
+    pub(super) allowances: Vec<Allowance>,
     pub(super) explanation: Explanation,
 }
 

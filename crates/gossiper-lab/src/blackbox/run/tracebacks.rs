@@ -15,9 +15,6 @@ impl Run {
     /// belong to the run.
     #[doc(hidden)]
     pub fn on_stderr(&mut self, node: usize, line: &str) {
-        if self.epilogue.is_some() {
-            return;
-        }
         self.transcript.on_stderr(node, self.now, line);
         let before = self.stderr[node].count();
         self.stderr[node].push(line);

@@ -30,9 +30,6 @@ impl Run {
         if self.phase == Phase::Over || self.voided.contains(&node) || self.faults.is_down(node) {
             return;
         }
-        if self.epilogue.is_some() {
-            return self.route_unrecorded(now, node, line);
-        }
         let was_faultless = self.misconducts.list().is_empty();
         self.route(now, node, line);
         if was_faultless && !self.misconducts.list().is_empty() {
@@ -41,7 +38,7 @@ impl Run {
     }
 
     /// Reads a node's line as a message, with its fields and its receiver.
-    pub(super) fn read_line<'a>(
+    fn read_line<'a>(
         &mut self,
         now: Instant,
         node: usize,
@@ -88,7 +85,6 @@ impl Run {
                     self.probes.on_initiative(node, now);
                     self.on_initiative(node, message.reading.shape.format);
                 }
-                self.repeats.on_sent(node, dest, line.len(), &message.reading);
                 if dest != node {
                     self.propagation.sent(
                         node as u32,

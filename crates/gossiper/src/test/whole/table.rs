@@ -7,7 +7,7 @@ use gossiper_lab::run::Results;
 use gossiper_lab::text::counted;
 use gossiper_lab::verdict::Verdict;
 
-use crate::test::outcome::{RACES, TOO_SLOW, figures};
+use crate::test::outcome::{RACES, excuse, figures};
 use crate::test::session::{self, Played};
 use crate::test::summary::{ROWS, colored, height};
 
@@ -115,13 +115,9 @@ impl Table {
                 format!("nodes lack {} {faults}", counted(missing, "value"))
             }
             Rank::Invalid => format!("the run is invalid {faults}"),
-            Rank::Undecided if self.runs[finding.run].files.blames_machine(results) => {
-                TOO_SLOW.into()
-            }
-            Rank::Undecided if self.runs[finding.run].files.blames_trial(results) => {
-                "the search for circling values held messages back".into()
-            }
-            Rank::Undecided => "too little happened to tell".into(),
+            Rank::Undecided => excuse(results, &self.runs[finding.run].files)
+                .unwrap_or("too little happened to tell")
+                .into(),
             Rank::Missed(_) => finding.figures(),
             Rank::Passed if runs_of(challenge) == 1 => nodes,
             Rank::Passed if finding.limits().is_empty() => format!("{nodes}, partitions"),

@@ -1,12 +1,11 @@
 //! Watches the links for messages that return again and again. Watching changes nothing in a run.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use gossiper_core::Instant;
 
-use crate::dialect::Shape;
 use crate::run::flow::Passage;
 use crate::run::message::Message;
 
@@ -22,8 +21,6 @@ const PILE: u32 = 8;
 const SURGE_PILE: u32 = 32;
 /// The pairs of a link and a content that are remembered. Further pairs are never suspect.
 const CONTENTS_MAX: usize = 1 << 18;
-/// The shapes of messages that each get a trial in the epilogue.
-const SHAPES_MAX: usize = 8;
 
 /// A sender and a receiver.
 pub(in crate::blackbox::run) type Link = (usize, usize);
@@ -71,36 +68,19 @@ struct Deliveries {
     pile_until: Instant,
 }
 
-/// How often a node has sent one content to any peer: in all, in the latest second, and in its busiest second.
-#[derive(Debug, Default)]
-struct Sends {
-    count: u32,
-    second: u64,
-    in_second: u32,
-    peak_hz: u32,
-}
-
 /// The contents that each link has delivered.
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
     deliveries: HashMap<(Link, Content), Deliveries>,
     /// The most values that a link has carried in one message of a type.
     longest: HashMap<(Link, u16), usize>,
-    sends: HashMap<(usize, Content), Sends>,
-    /// For each shape of messages, the suspect that has sent its content most often, with that number. So the messages of a
-    /// timer don't hide those that circle, and a leaf beside the circle isn't chosen.
-    pub(super) remembered: BTreeMap<Shape, (u32, Suspect)>,
+    /// How often a node has sent a content to any peer.
+    sends: HashMap<(usize, Content), u32>,
 }
 
 impl Suspects {
     pub(super) fn has_delivered(&self, link: Link, content: Content) -> bool {
         self.deliveries.contains_key(&(link, content))
-    }
-
-    /// The most that any node has sent of a content in one second.
-    pub(super) fn peak_hz(&self, content: Content) -> u32 {
-        let sends = self.sends.iter().filter(|((_, sent), _)| *sent == content);
-        sends.map(|(_, sends)| sends.peak_hz).max().unwrap_or(0)
     }
 
     pub(super) fn watch(&mut self, passage: &Passage<'_>, message: &Message) -> Option<Suspect> {
@@ -109,11 +89,7 @@ impl Suspects {
         if self.deliveries.len() >= CONTENTS_MAX && !self.has_delivered(link, content) {
             return None;
         }
-        let sends = self.sends.entry((link.0, content)).or_default();
-        let second = (at - Instant::START).as_secs();
-        let is_same_second = std::mem::replace(&mut sends.second, second) == second;
-        sends.in_second = if is_same_second { sends.in_second + 1 } else { 1 };
-        (sends.count, sends.peak_hz) = (sends.count + 1, sends.peak_hz.max(sends.in_second));
+        *self.sends.entry((link.0, content)).or_default() += 1;
         let (len, longest) =
             (message.reading.values.len(), self.longest.entry((link, content.kind)).or_default());
         let is_state = len > std::mem::replace(longest, len.max(*longest));
@@ -127,18 +103,13 @@ impl Suspects {
         let interval = (at - seen.first) / seen.count;
         let is_surge = seen.count >= SURGE && interval <= SURGE_INTERVAL || seen.pile >= SURGE_PILE;
         let keeps_returning = seen.count > REPEATS_MIN && !seen.is_state;
-        let (shape, is_dense) = (message.reading.shape, is_surge || seen.pile >= PILE);
-        let passed_on = self.sends.get(&(link.1, content))?.count;
-        if !(is_dense || keeps_returning) || passed_on < REPEATS_MIN {
-            return None;
-        }
-        let (message, deliveries) = (message.clone(), seen.count);
-        let suspect = Suspect { link, message, content, deliveries, interval, is_dense };
-        let most = self.remembered.get(&shape).map(|&(most, _)| most);
-        if most.map_or(self.remembered.len() < SHAPES_MAX, |most| passed_on > most) {
-            self.remembered.insert(shape, (passed_on, suspect.clone()));
-        }
-        // A fast timer piles up its state, too, so only a surge justifies an early trial of a state.
-        (is_surge || keeps_returning).then_some(suspect)
+        let is_dense = is_surge || seen.pile >= PILE;
+        let passed_on = *self.sends.get(&(link.1, content))?;
+        // A fast timer piles up its state, too, so only a surge justifies a trial of a state.
+        let is_suspect = (is_surge || keeps_returning) && passed_on >= REPEATS_MIN;
+        is_suspect.then(|| {
+            let (message, deliveries) = (message.clone(), seen.count);
+            Suspect { link, message, content, deliveries, interval, is_dense }
+        })
     }
 }

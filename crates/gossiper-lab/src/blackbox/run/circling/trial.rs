@@ -18,8 +18,6 @@ use crate::run::message::Message;
 pub(super) const PATIENCE: Duration = Duration::from_secs(4);
 /// The smallest burst. Half of it is more than the requests that a waiting timer has open.
 pub(super) const BURST_MIN: u32 = 64;
-/// A timer that would need a larger burst gets no trial.
-const BURST_MAX: u32 = 1 << 14;
 /// The bursts that one node must forward. A handshake or a small hop limit ends a burst earlier.
 pub(super) const LAPS: u32 = 4;
 /// The `msg_id` of all extra copies. It is arbitrary, and fits into 32 bits.
@@ -47,21 +45,14 @@ pub(super) struct Trial {
 }
 
 impl Trial {
-    /// `timer_hz` is the highest rate at which a timer may send the content. Such a timer fills a quarter of a burst at most.
-    pub(super) fn new(suspect: Suspect, nodes: usize, timer_hz: u32) -> Option<Self> {
-        let burst = BURST_MIN + 2 * nodes as u32 + 4 * PATIENCE.as_secs() as u32 * timer_hz;
+    pub(super) fn new(suspect: Suspect, nodes: usize) -> Self {
         let (reactions, laps) = Default::default();
-        (burst <= BURST_MAX).then_some(Self { suspect, burst, reactions, laps })
+        Self { suspect, burst: BURST_MIN + 2 * nodes as u32, reactions, laps }
     }
 
     /// The most bursts that one node has forwarded.
     pub(super) fn laps(&self) -> u32 {
         self.laps.values().copied().max().unwrap_or(0)
-    }
-
-    /// Whether the next bursts stand in for this message. If forwarded copies passed too, each hop would add a burst to them.
-    pub(super) fn replaces(&self, message: &Message) -> bool {
-        !self.laps.is_empty() && Content::of(message) == Some(self.suspect.content)
     }
 
     /// When the burst has died out, unless a node forwards it before.
@@ -70,10 +61,9 @@ impl Trial {
     }
 
     /// Starts to watch a node. Returns whether it needs a burst, because it isn't busy with an earlier burst.
-    pub(super) fn expect(&mut self, node: usize, now: Instant, latency: Duration) -> bool {
-        self.reactions.retain(|_, reaction| reaction.window.end > now);
+    pub(super) fn expect(&mut self, node: usize, window: Range<Instant>) -> bool {
+        self.reactions.retain(|_, reaction| reaction.window.end > window.start);
         let is_idle = !self.reactions.contains_key(&node);
-        let window = now..now + latency + PATIENCE;
         self.reactions.entry(node).or_insert(Reaction { window, ..Reaction::default() });
         is_idle
     }

@@ -11,7 +11,8 @@
 //! | The value arrived, and reads lack it. | `unstored` |
 //! | A node hangs, crashes, or prints a wrong line. | `silent` |
 //! | Nodes are too busy with each other to answer their clients. | `storm` |
-//! | There are too many messages. | `waste` |
+//! | Nodes send far more messages than any protocol needs. | `flood`, which has only a text |
+//! | There are too many messages for a challenge. | `waste` |
 //! | There are too few operations for those messages. | `clients` |
 //! | Values are too slow. | `limits` |
 //!
@@ -24,6 +25,7 @@
 mod abandoned;
 mod clients;
 mod diagnoses;
+mod flood;
 mod limits;
 mod links;
 mod lost;

@@ -18,7 +18,7 @@ pub(super) const REACTION_MS: u64 = dialect::REACTION.as_millis() as u64;
 const UNMATCHED_MAX: usize = 64;
 
 /// A sentence or a row shows so many characters of a type, which is more than any task's own types have.
-const KIND_CHARS_MAX: usize = 20;
+pub(super) const KIND_CHARS_MAX: usize = 20;
 /// The share of the learned values that messages must account for. The rest allows for a value that the dialect takes
 /// for a counter, as it may the first few.
 const SHOWN_PERCENT_MIN: usize = 98;

@@ -189,10 +189,8 @@ fn advice(results: &Results) -> String {
 
 #[test]
 fn values_that_circle_end_the_run_and_fail_it() {
-    // A grid of five nodes has one circle, so copies don't multiply there. Slow ones are found after the final reads.
-    for (nodes, latency_ms, limit_s, within_ms) in
-        [(5, 2, 60, 14_000.0), (5, 100, 6, 17_000.0), (25, 100, 60, 16_000.0)]
-    {
+    // A grid of five nodes has one circle, so copies don't multiply there.
+    for (nodes, latency_ms, limit_s, within_ms) in [(5, 2, 60, 14_000.0), (25, 100, 60, 16_000.0)] {
         let time_limit = Duration::from_secs(limit_s);
         let config = RunConfig { time_limit, ..grid(nodes, latency_ms) };
         let results = results(config, design(Push::EveryCopy));

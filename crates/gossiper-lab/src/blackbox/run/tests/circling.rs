@@ -252,21 +252,18 @@ impl Program for Node {
     }
 }
 
-/// The results of a run, and how long its nodes ran after the recovery.
-fn run(config: &RunConfig, design: Design, offset: i64) -> (Results, Duration) {
-    let ((results, _), after_recovery) = run_with_files(config, design, offset);
-    (results, after_recovery)
+fn run(config: &RunConfig, design: Design, offset: i64) -> Results {
+    run_with_files(config, design, offset).0
 }
 
-fn run_with_files(config: &RunConfig, design: Design, offset: i64) -> ((Results, Files), Duration) {
+fn run_with_files(config: &RunConfig, design: Design, offset: i64) -> (Results, Files) {
     let start = |_, _| {
         let (memory, threads, lock_holder, inbox, last_id) = Default::default();
         Node { design, offset, memory, threads, lock_holder, inbox, last_id }
     };
     let run = Run::new(config.clone(), Box::new(io::sink())).unwrap();
     let hosted = in_memory::play(run, start, &AtomicBool::new(false), &mut |_| {});
-    let after_recovery = hosted.ended - hosted.run.phases.last_reads.unwrap_or(hosted.ended);
-    (hosted.run.finish(About::default()), after_recovery)
+    hosted.run.finish(About::default())
 }
 
 fn small(nodes: usize, mean_ms: u32) -> RunConfig {
@@ -315,8 +312,7 @@ fn compare_with_hidden_values(seeds: Range<u64>) {
     let threads = [Threads::One, Threads::PerPeer, Threads::PerValue, Threads::PerPeerAndValue];
     let waits = [Waits::Never, Waits::ForEachAnswer, Waits::InAWindow, Waits::WithBackoff];
     let cut = r#"[{"at_ms":500,"start":"partition","shape":"one","side":[0]},{"at_ms":1500,"stop":"all"}]"#;
-    let mut tried = 0;
-    for seed in seeds.clone() {
+    for seed in seeds {
         let random = &mut Stream::new(seed, "design");
         let design = Design {
             threads: threads[seed as usize % 4],
@@ -329,7 +325,7 @@ fn compare_with_hidden_values(seeds: Range<u64>) {
         let nodes = pick(random, [2, 3, 4]);
         let faults = plan(nodes, pick(random, ["[]", "[]", cut]));
         let config = RunConfig { seed, faults, ..small(nodes, pick(random, [0, 2, 10])) };
-        let [(plain, overtime), (hidden, _)] = [0, HIDDEN].map(|it| run(&config, design, it));
+        let [plain, hidden] = [0, HIDDEN].map(|it| run(&config, design, it));
         let case = format!("seed {seed}, {design:?}");
         assert_eq!(plain.figures.valid, Verdict::Valid, "{case}: {:#?}", plain.reasons);
         let measured = |Results { figures, reasons, phases_ms, .. }: Results| {
@@ -337,10 +333,7 @@ fn compare_with_hidden_values(seeds: Range<u64>) {
             (figures.valid, figures.stable_latency_ms, messages, reasons.len(), phases_ms.end)
         };
         assert_eq!(measured(plain), measured(hidden), "{case}");
-        assert!(overtime <= Duration::from_secs(15), "{case}: {overtime:?}");
-        tried += usize::from(overtime >= Duration::from_secs(3));
     }
-    assert!(8 * tried >= 5 * seeds.count(), "only {tried} nodes were suspected");
 }
 
 /// A sound design, and a small cluster with a circle.
@@ -385,28 +378,31 @@ fn is_told_of_circling(results: &Results) -> bool {
 
 fn judge_sound_node(seed: u64) {
     let (design, config) = generate(seed);
-    let (results, _) = run(&config, design, 0);
+    let results = run(&config, design, 0);
     let case = format!("seed {seed}, {design:?}: {:#?}", results.reasons);
     assert!(!is_told_of_circling(&results), "{case}");
     // Nodes with a lock may really keep their clients waiting for too long.
     if results.figures.valid != Verdict::Valid {
-        assert_eq!(run(&config, design, HIDDEN).0.figures.valid, results.figures.valid, "{case}");
+        assert_eq!(run(&config, design, HIDDEN).figures.valid, results.figures.valid, "{case}");
     }
 }
 
 fn judge_twin(seed: u64) {
     let (design, config) = generate(seed);
+    // Timers that wait under a lock would slow the circle down.
+    let shares_lock = design.shares_lock && design.waits == Waits::Never;
     // Each repeat stays in the circle, so a fast timer would only make the run expensive.
-    let design = Design { forwards_copies: true, pause_ms: 2000, ..design };
-    let (results, _) = run(&config, design, 0);
-    // Timers that wait under a lock may block the handlers for so long that hardly a copy moves.
-    let may_block = design.shares_lock && design.waits != Waits::Never;
-    let is_blocked = may_block && results.figures.net.servers.messages < 2000;
+    let design = Design { forwards_copies: true, pause_ms: 2000, shares_lock, ..design };
+    // Only a fast circle gets a trial, and a partition would end that trial.
+    let (latency, faults) =
+        (Latency { mean_ms: 1, ..config.latency }, plan(config.nodes.len(), "[]"));
+    let config = RunConfig { latency, faults, ..config };
+    let results = run(&config, design, 0);
     let case = format!(
         "seed {seed}, {design:?}: {:?} {:#?}",
         results.figures.net.servers, results.reasons
     );
-    assert!(is_told_of_circling(&results) || is_blocked, "{case}");
+    assert!(is_told_of_circling(&results), "{case}");
 }
 
 #[test]
@@ -429,7 +425,7 @@ fn a_sound_node_that_surges_gets_its_whole_recovery_and_a_word_about_its_figures
         let design = Design { threads, includes_itself, pause_ms: 4, ..LOOP };
         let second = Duration::from_secs(1);
         let config = RunConfig { time_limit: second, quiet: Some(second), ..small(2, 0) };
-        let (results, _) = run(&config, design, 0);
+        let results = run(&config, design, 0);
         assert_eq!(results.figures.valid, Verdict::Valid, "{:#?}", results.reasons);
         let word = results.reasons.iter().find(|it| it.contains("has distorted the latencies"));
         let released_s: f64 = word.unwrap().split(' ').nth(4).unwrap().parse().unwrap();
@@ -438,7 +434,7 @@ fn a_sound_node_that_surges_gets_its_whole_recovery_and_a_word_about_its_figures
     }
 }
 
-/// A fast timer gets an early trial. Its node waits under the lock for a peer that is cut off, so the timer falls silent,
+/// A fast timer gets a trial. Its node waits under the lock for a peer that is cut off, so the timer falls silent,
 /// and resumes during the bursts.
 fn judge_fast_timer_with_a_lock(seed: u64) {
     let random = &mut Stream::new(seed, "design");
@@ -461,28 +457,28 @@ fn judge_fast_timer_with_a_lock(seed: u64) {
         faults: plan(3, cut),
         ..small(3, 0)
     };
-    let (results, _) = run(&config, design, 0);
+    let results = run(&config, design, 0);
     let case = format!("seed {seed}, {design:?}: {:#?}", results.reasons);
     assert!(!is_told_of_circling(&results), "{case}");
     if results.figures.valid != Verdict::Valid {
-        assert_eq!(run(&config, design, HIDDEN).0.figures.valid, results.figures.valid, "{case}");
+        assert_eq!(run(&config, design, HIDDEN).figures.valid, results.figures.valid, "{case}");
     }
 }
 
 #[test]
-fn a_fast_timer_with_a_lock_survives_an_early_trial() {
+fn a_fast_timer_with_a_lock_survives_a_trial() {
     // With this seed, only the control clears the nodes.
     judge_fast_timer_with_a_lock(5);
 }
 
 #[test]
 #[ignore = ".ci/slow runs it"]
-fn slow_a_fast_timer_with_a_lock_survives_an_early_trial() {
+fn slow_a_fast_timer_with_a_lock_survives_a_trial() {
     (0..10).for_each(judge_fast_timer_with_a_lock);
 }
 
 #[test]
-fn a_limit_fails_only_if_it_is_missed_without_the_early_trial() {
+fn a_limit_fails_only_if_it_is_missed_without_the_trial() {
     use Verdict::{Invalid, Unknown, Valid};
     let design = Design { pause_ms: 4, repeats_one: true, ..LOOP };
     // With few operations, the repeats alone are too many messages.
@@ -490,7 +486,7 @@ fn a_limit_fails_only_if_it_is_missed_without_the_early_trial() {
         let (time_limit, quiet) = (Duration::from_secs(4), Some(Duration::from_secs(1)));
         let config = RunConfig { rate_hz, time_limit, quiet, ..small(2, 0) };
         let verdicts = [0, HIDDEN].map(|offset| {
-            let ((mut results, files), _) = run_with_files(&config, design, offset);
+            let (mut results, files) = run_with_files(&config, design, offset);
             files.judge(&mut results, Challenge::EfficientII, Vec::new());
             let valid = results.figures.valid;
             assert_eq!(files.blames_trial(&results), valid == Unknown, "{:#?}", results.reasons);
@@ -509,32 +505,105 @@ fn a_loop_that_waits_for_its_own_answers_is_not_circling() {
             let design =
                 Design { threads, waits, timeout_ms, pause_ms, includes_itself: true, ..LOOP };
             let (time_limit, quiet) = (Duration::from_secs(2), Some(Duration::from_secs(1)));
-            let (results, _) = run(&RunConfig { time_limit, quiet, ..small(1, 0) }, design, 0);
+            let results = run(&RunConfig { time_limit, quiet, ..small(1, 0) }, design, 0);
             assert_eq!(results.figures.valid, Verdict::Valid, "{design:?}: {:#?}", results.reasons);
         }
     }
 }
 
 #[test]
-fn a_value_that_an_early_trial_has_kept_from_leaving_a_killed_node_is_not_lost() {
+fn a_value_that_a_trial_has_kept_from_leaving_a_killed_node_is_not_lost() {
     let design = Design { pause_ms: 4, timeout_ms: 1000, ..LOOP };
     let mut orphaned = 0;
     for victim in [0, 1] {
         let kill = json!([{"at_ms": 2900, "start": "kill", "nodes": [victim]}]).to_string();
         let quiet = Some(Duration::from_millis(1500));
         let config = RunConfig { faults: plan(2, &kill), quiet, ..small(2, 0) };
-        let (results, _) = run(&config, design, 0);
+        let results = run(&config, design, 0);
         assert_eq!(results.figures.valid, Verdict::Valid, "{:#?}", results.reasons);
         orphaned += results.figures.set.orphaned;
     }
     assert!(orphaned > 0);
 }
 
+/// How a node breaks.
+#[derive(Clone, Copy, Debug)]
+enum Break {
+    Exits,
+    Hangs,
+    LosesItsSender,
+    PrintsAnError,
+}
+
+/// Plays two nodes with a fast timer, of which one breaks at the first line that `is_fatal`.
+fn play_fragile(how: Break, is_fatal: fn(&str) -> bool) -> (Results, Files) {
+    let design = Design { threads: Threads::PerValue, includes_itself: true, pause_ms: 1, ..LOOP };
+    let mut nodes = [0, 1].map(|_| {
+        let (memory, threads, lock_holder, inbox, last_id) = Default::default();
+        Node { design, offset: 0, memory, threads, lock_holder, inbox, last_id }
+    });
+    let config = RunConfig { time_limit: Duration::from_secs(8), ..small(2, 0) };
+    let mut run = Run::new(config, Box::new(io::sink())).unwrap();
+    let (mut now, mut broken) = (Instant::START, None);
+    while run.phase() != Phase::Over {
+        let (mut orders, mut printed) = (Vec::new(), [Vec::new(), Vec::new()]);
+        run.take_orders(&mut orders);
+        for order in orders {
+            let Order::Write { node, line, .. } = order else { continue };
+            if broken.is_none() && is_fatal(str::from_utf8(&line).unwrap()) {
+                broken = Some(node);
+                match how {
+                    Break::Exits => run.on_exit(now, node, "exit code 1", "KeyError: 5001"),
+                    Break::Hangs => {}
+                    Break::LosesItsSender => {
+                        DEAD_THREAD.lines().for_each(|it| run.on_stderr(node, it))
+                    }
+                    Break::PrintsAnError => run.on_line(now, node, b"KeyError: 5001"),
+                }
+            }
+            if broken != Some(node) || !matches!(how, Break::Hangs) {
+                nodes[node].on_line(now, &line, &mut printed[node]);
+            }
+        }
+        for (place, (node, out)) in nodes.iter_mut().zip(&mut printed).enumerate() {
+            node.on_wakeup(now, out);
+            let is_mute = broken == Some(place) && matches!(how, Break::LosesItsSender);
+            let lines = str::from_utf8(out).unwrap().lines();
+            for line in lines.filter(|line| !(is_mute && line.contains(r#""tell""#))) {
+                run.on_line(now, place, line.as_bytes());
+            }
+        }
+        now = now + Duration::from_millis(1);
+        run.advance(now);
+    }
+    assert!(broken.is_some(), "{how:?}");
+    run.finish(About::default())
+}
+
+const DEAD_THREAD: &str = "Exception in thread Thread-1 (retry):\nTraceback (most recent call last):\n  \
+                           File \"node.py\", line 9, in retry\nKeyError: 5001";
+
 #[test]
-fn forwarded_copies_fail_however_they_circle() {
+fn a_node_that_breaks_on_extra_copies_is_undecided_and_one_that_breaks_earlier_fails() {
+    for how in [Break::Exits, Break::Hangs, Break::LosesItsSender, Break::PrintsAnError] {
+        let (results, files) = play_fragile(how, |line| line.contains("2147480113"));
+        let case = format!("{how:?}: {:#?}", results.reasons);
+        assert_eq!(results.figures.valid, Verdict::Unknown, "{case}");
+        assert!(results.reasons[0].contains("gossiper held back or copied"), "{case}");
+        assert!(files.blames_trial(&results) && !files.blames_machine(&results), "{case}");
+        assert!(!results.is_crash && !case.contains("is invalid"), "{case}");
+        assert!(case.contains("KeyError") || matches!(how, Break::Hangs), "{case}");
+
+        let (results, _) = play_fragile(how, |line| line.contains(r#""message":0"#));
+        assert_eq!(results.figures.valid, Verdict::Invalid, "{how:?}: {:#?}", results.reasons);
+    }
+}
+
+#[test]
+fn forwarded_copies_fail_the_run_unless_they_circle_slowly() {
     let cut = r#"[{"at_ms":0,"start":"partition","shape":"one","side":[0]}]"#;
     // Four nodes form a ring, on which copies don't multiply.
-    for (nodes, latency_ms, includes_itself, faults, is_early) in [
+    for (nodes, latency_ms, includes_itself, faults, is_fast) in [
         (4, 50, false, "[]", false),
         (4, 200, false, "[]", false),
         (1, 1, true, "[]", true),
@@ -547,12 +616,11 @@ fn forwarded_copies_fail_however_they_circle() {
             Design { forwards_copies: true, repeats_values: false, includes_itself, ..LOOP };
         let quiet = Some(Duration::from_secs(8));
         let config = RunConfig { faults: plan(nodes, faults), quiet, ..small(nodes, latency_ms) };
-        let (results, overtime) = run(&config, design, 0);
+        let results = run(&config, design, 0);
         let case = format!("{nodes} nodes, {latency_ms} ms: {:#?}", results.reasons);
-        assert_eq!(results.figures.valid, Verdict::Invalid, "{case}");
-        assert!(results.reasons[0].contains("Values keep circling"), "{case}");
-        assert_eq!(results.phases_ms.last_reads.is_none(), is_early, "{case}");
-        assert!(overtime <= Duration::from_secs(15), "{case}");
+        assert_eq!(results.figures.valid == Verdict::Invalid, is_fast, "{case}");
+        assert_eq!(is_told_of_circling(&results), is_fast, "{case}");
+        assert_eq!(results.phases_ms.last_reads.is_none(), is_fast, "{case}");
     }
 }
 
@@ -579,35 +647,7 @@ fn a_single_value_or_the_whole_state_can_circle_too() {
         };
     let state: Behavior = |memory, src, body| with_ball(memory, src, body, json!(memory.values));
     for behavior in [only_five, state] {
-        let (results, ..) = play(RunConfig { rate_hz: 20.0, ..small(2, 100) }, behavior);
+        let (results, ..) = play(small(2, 5), behavior);
         assert!(is_told_of_circling(&results), "{:#?}", results.reasons);
     }
-}
-
-#[test]
-fn nothing_that_a_node_does_after_the_final_reads_counts() {
-    let mut cluster = Cluster::new(small(2, 50), |memory, src, body| {
-        let mut sent = straight(memory, src, body);
-        if body["type"] == "broadcast" && body["msg_id"].is_null() {
-            sent.push((src.to_owned(), body.clone()));
-        }
-        sent
-    });
-    let mut now = Instant::START;
-    while cluster.run.epilogue.is_none() {
-        cluster.carry_out(now);
-        now = now.max(cluster.run.next_event().unwrap());
-        cluster.run.advance(now);
-    }
-    assert_eq!(cluster.run.phase(), Phase::Final);
-    cluster.run.on_line(now, 0, b"no JSON");
-    cluster.run.on_stderr(0, "Traceback (most recent call last):");
-    cluster.run.on_stderr(0, "TimeoutError: no answer");
-    cluster.run.on_exit(now, 0, "exit code 1", "");
-    assert_eq!(cluster.run.phase(), Phase::Over);
-    let (results, _, net) = cluster.finish();
-    assert_eq!(results.figures.valid, Verdict::Valid);
-    assert!(results.reasons.iter().all(|it| it.contains("flood")), "{:#?}", results.reasons);
-    let messages = results.figures.net.servers.messages + results.figures.net.clients.messages;
-    assert_eq!(net.len() as u64, messages);
 }

@@ -132,6 +132,7 @@ fn a_storm_is_no_hang_and_a_hang_with_a_timer_is_no_storm() {
     for design in [Design::RetriesOnBroadcasts, Design::IgnoresCopies] {
         let storm = screen(&finish(config.clone(), design));
         assert!(says(&storm, "flood the network") && !says(&storm, "deadlock"), "{storm}");
+        assert!(says(&storm, "from a timer that pauses"), "{storm}");
         assert!(says(&storm, "copy 2") && says(&storm, "brought no new value"), "{storm}");
     }
     let finished = finish(config, Design::HangsWithATimer);

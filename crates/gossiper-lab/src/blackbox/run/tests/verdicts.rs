@@ -103,7 +103,8 @@ fn a_node_hangs_only_if_no_fault_affects_it() {
 
 #[test]
 fn nodes_that_pass_values_on_without_end_are_named_for_it() {
-    let mut cluster = Cluster::new(config(2), |memory, src, body| {
+    let latency = Latency { mean_ms: 5, distribution: Distribution::Constant };
+    let mut cluster = Cluster::new(RunConfig { latency, ..config(2) }, |memory, src, body| {
         let mut sent = straight(memory, src, body);
         if body["type"] == "broadcast" && !is_client(src) {
             sent.push((src.to_owned(), json!({"type": "broadcast", "message": body["message"]})));
@@ -152,7 +153,10 @@ fn nodes_that_flood_the_network_with_empty_messages_are_named_for_it() {
         sent
     });
     let first = &results.reasons[0];
-    assert!(first.contains("most of them seem to contain none"), "{first}");
+    assert!(
+        first.contains(r#"of them, such as {"type":"hello"}. Send only what is new"#),
+        "{first}"
+    );
 }
 
 #[test]
@@ -201,7 +205,63 @@ fn nodes_that_ignore_acknowledgements_are_named_for_it() {
     }
     let (results, ..) = play(config(3), retry);
     let first = &results.reasons[0];
-    assert!(first.contains("Wait a second for the acknowledgement"), "{first}");
+    assert!(
+        first.contains("are `broadcast`") && first.contains("receiver acknowledges"),
+        "{first}"
+    );
+}
+
+#[test]
+fn a_flood_is_told_its_most_frequent_type_and_a_true_example() {
+    let answers_replies: Behavior = |memory, src, body| {
+        let mut sent =
+            if body["type"] == "error" { Vec::new() } else { straight(memory, src, body) };
+        let error = json!({"type": "error", "code": 10, "in_reply_to": 1_000_000});
+        sent.extend((!is_client(src)).then(|| (src.to_owned(), error)));
+        sent
+    };
+    let returns_its_state: Behavior = |memory, src, body| {
+        let mut sent =
+            if body["type"] == "state" { Vec::new() } else { straight(memory, src, body) };
+        let state = json!({"type": "state", "all": memory.values});
+        sent.extend((!is_client(src)).then(|| (src.to_owned(), state)));
+        sent
+    };
+    for (behavior, kind) in [(answers_replies, "error"), (returns_its_state, "state")] {
+        let (results, files, net) = play(RunConfig { rate_hz: 5.0, ..config(2) }, behavior);
+        let text = &results.reasons[0];
+        assert_eq!(results.figures.valid, Verdict::Valid, "{text}");
+        let of_kind = net.iter().filter(|line| line["type"] == kind);
+        assert!(
+            text.contains(&format!("of which {} are `{kind}`", of_kind.clone().count())),
+            "{text}"
+        );
+        assert!(text.contains("don't forward a known value, and don't answer a reply"), "{text}");
+
+        assert_eq!(files.example.is_some(), kind == "state", "{text}");
+        let has_value = |line: &&Value| {
+            files
+                .example
+                .is_none_or(|value| line["body"]["all"].as_array().unwrap().contains(&json!(value)))
+        };
+        let is_example = |(from, to): (&str, &str)| {
+            let count =
+                of_kind.clone().filter(has_value).filter(|line| line["src"] == from).count();
+            text.contains(&format!("{from} sent {to} at least {count} of them"))
+        };
+        assert!([("n0", "n1"), ("n1", "n0")].into_iter().any(is_example), "{text}");
+    }
+}
+
+#[test]
+fn a_flood_that_overflows_the_network_gets_the_same_advice() {
+    let mut cluster = Cluster::new(config(2), straight);
+    cluster.play_until(Instant(2_000_000_000));
+    cluster.run.on_overflow(crate::network::Address::Node(0));
+    let screen = super::evidence::screen(&cluster.run.finish(About::default()));
+    for words in ["sends faster than its peers", "are `broadcast`", "Send only what is new"] {
+        assert!(super::evidence::says(&screen, words), "{screen}");
+    }
 }
 
 #[test]
