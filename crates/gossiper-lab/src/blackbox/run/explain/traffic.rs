@@ -1,6 +1,7 @@
 //! A transcript with an index: which message carried which value, and which reply answered it.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::time::Duration;
 
 use gossiper_core::Instant;
 use serde_json::value::RawValue;
@@ -348,7 +349,17 @@ impl<'a> Traffic<'a> {
         let before =
             inbox.partition_point(|&place| self.messages[place].arrived < Some(message.at));
         let request = &self.messages[*inbox[..before].last()?];
-        (message.at.ms <= request.arrived?.ms + REACTION_MS).then_some(request)
+        self.may_react(message, request).then_some(request)
+    }
+
+    /// Whether a node sent a message no later than its reaction to a request that it got. A slow machine delays reactions.
+    pub(super) fn may_react(&self, message: &Sent<'_>, request: &Sent<'_>) -> bool {
+        let (Some(arrived), Some(sender)) = (request.arrived, node(message.from)) else {
+            return false;
+        };
+        let at = |ms| self.run.phases.main.unwrap_or_default() + Duration::from_millis(ms);
+        let wait = at(arrived.ms)..at(message.at.ms.max(arrived.ms));
+        wait.end <= wait.start + dialect::REACTION + self.run.machine.stalls.of_node(sender, &wait)
     }
 
     /// Whether the messages account for the values that reads show. Bitmaps and ranges don't.

@@ -1,13 +1,14 @@
 //! The story of a value that no node sent toward the nodes that lack it.
 
 use std::collections::BTreeSet;
+use std::convert::identity;
 
 use super::diagnoses;
 use super::lost::Gap;
 use super::rows::{REACTION_LOG_MS, Teller};
 use super::statistics::{is_rule, tally};
 use super::story::{Need, span};
-use super::traffic::{REACTION_MS, Sent, Time, Traffic, node};
+use super::traffic::{REACTION_MS, Sent, Traffic, node};
 use crate::text::counted;
 
 const RELAY: &str = "Forward the values from nodes too, to all neighbors except the sender.";
@@ -52,7 +53,11 @@ impl Teller<'_> {
     fn show_link(&mut self, gap @ Gap { value, .. }: Gap, alike: &[Gap]) {
         let traffic = self.traffic;
         let offers = || traffic.on(gap.link()).filter(|message| !message.values.is_empty());
-        let is_later = |message: &&Sent<'_>| traffic.had(value, gap.from, message.at);
+        // A node may send its earlier values just as this value arrives. The link is silent if nothing follows that.
+        let receipt = traffic.receipt(value, gap.from);
+        let is_reaction = |last| receipt.is_some_and(|receipt| traffic.may_react(last, receipt));
+        let goes_on = !offers().next_back().is_some_and(is_reaction);
+        let is_later = |message: &&Sent<'_>| goes_on && traffic.had(value, gap.from, message.at);
         let (before, after) =
             (offers().rfind(|message| !is_later(message)), offers().find(is_later));
         if let Some(before) = before {
@@ -64,24 +69,29 @@ impl Teller<'_> {
         }
         match after {
             Some(after) => self.passed_over(gap, alike, after),
-            None => self.fell_silent(gap, alike, before.map(|message| message.at)),
+            None => self.fell_silent(gap, alike, before),
         }
     }
 
     /// The link carried no value after its `last` message with values, if there was one. Perhaps the last batch never left.
-    fn fell_silent(&mut self, gap: Gap, alike: &[Gap], last: Option<Time>) {
+    fn fell_silent(&mut self, gap: Gap, alike: &[Gap], last: Option<&Sent<'_>>) {
         let traffic = self.traffic;
         let [from, to] = traffic.names_of(gap);
+        let is_earlier = |value, last: &Sent<'_>| {
+            traffic
+                .receipt(value, gap.from)
+                .is_some_and(|receipt| !traffic.may_react(last, receipt))
+        };
         let is_waiting = |&value: &u32| {
             traffic.holds(value, gap.from)
-                && !last.is_some_and(|last| traffic.had(value, gap.from, last))
+                && !last.is_some_and(|last| last.values.contains(&value) || is_earlier(value, last))
                 && !traffic.holds(value, gap.to)
         };
         let waiting = counted(traffic.values().filter(is_waiting).count(), "value");
         self.fact(match last {
             Some(last) => format!(
-                "{from} sent {to} no value after {}, although it then got {waiting} that {to} lacks.",
-                span(last.ms)
+                "{from} sent {to} no value after {}, although from then on it got {waiting} that {to} lacks.",
+                span(last.at.ms)
             ),
             None => format!("{from} never sent {to} a value, although it got {waiting} that {to} lacks."),
         });
@@ -110,8 +120,12 @@ pub(super) fn keeps_the_last_batch(teller: &mut Teller<'_>, gap: Gap, _: &[Gap])
         return false;
     }
     let (smallest, largest) = traffic.batch_sizes();
+    let is_triggered = |batch: &Sent<'_>| traffic.trigger(batch).is_some();
+    let on_link = || traffic.on(gap.link()).map(is_triggered);
+    let on_all_links = || traffic.links.keys().flat_map(|&link| traffic.on(link)).map(is_triggered);
+    // The link may have too few batches for a rule, but all nodes run the same program.
     let follow_requests =
-        || is_rule(traffic.on(gap.link()).map(|batch| traffic.trigger(batch).is_some()));
+        || is_rule(on_link()) || on_link().all(identity) && is_rule(on_all_links());
     if smallest > 1 {
         teller.fact(format!("No batch of any node left with fewer than {smallest} values."));
     } else if largest > 1 && follow_requests() {

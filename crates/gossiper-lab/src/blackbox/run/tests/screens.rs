@@ -152,6 +152,43 @@ fn clients_that_wait_for_their_confirmations_are_named() {
     assert!(says(&early, "To save messages") && !says(&early, "client"), "{early}");
 }
 
+/// Has no timer: it gossips when a client broadcasts, just before it stores the new value.
+fn gossips_before_it_stores(memory: &mut Memory, src: &str, body: &Value) -> Vec<(String, Value)> {
+    if let Some(values) = body["all"].as_array() {
+        memory.values.extend(values.iter().filter_map(Value::as_i64));
+        return Vec::new();
+    }
+    let gossip = json!({"type": "gossip", "all": memory.values});
+    let mut sent = straight(memory, src, body);
+    sent.iter_mut().filter(|(dest, _)| dest != src).for_each(|(_, push)| *push = gossip.clone());
+    sent
+}
+
+#[test]
+fn a_node_whose_last_message_just_misses_a_value_is_told_to_add_a_timer() {
+    // Among many nodes, a link has only one or two batches. A slow machine delays each reaction.
+    for (nodes, stall_ms) in [(3, 0), (10, 0), (3, 40)] {
+        for seed in 1..=4 {
+            let latency = Latency::default();
+            let config = RunConfig { seed, rate_hz: 2.0, probes: false, latency, ..config(nodes) };
+            let mut cluster = Cluster::new(config, gossips_before_it_stores);
+            cluster.carry_out(Instant::START);
+            while let Some(due) = cluster.run.next_event() {
+                let due = due.max(cluster.run.now);
+                cluster.run.advance(due);
+                let late = due + Duration::from_millis(stall_ms);
+                cluster.run.stalls_mut().on_host(due..late);
+                cluster.carry_out(late);
+            }
+            let screen = screen(&cluster.run.finish(About::default()));
+            assert!(
+                says(&screen, "from a timer too"),
+                "{nodes} nodes, {stall_ms} ms, seed {seed}:\n{screen}"
+            );
+        }
+    }
+}
+
 /// No node sends n2 a value, apart from n2 itself.
 fn forgets_n2(memory: &mut Memory, src: &str, body: &Value) -> Vec<(String, Value)> {
     let is_new = body["message"].as_i64().is_some_and(|value| !memory.values.contains(&value));
