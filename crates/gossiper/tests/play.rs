@@ -63,6 +63,25 @@ fn a_dead_node_is_bypassed_and_catches_up_when_it_is_back() {
 }
 
 #[test]
+fn the_transcript_of_the_readme_is_what_play_prints() {
+    let (_, block) = include_str!("../../../README.md").split_once("\n$ gossiper play ").unwrap();
+    let mut shown = block.lines().take_while(|line| *line != "```");
+    let flags: Vec<&str> = shown.next().unwrap().split(' ').collect();
+    let shown: Vec<&str> = shown.collect();
+    let commands: Vec<&str> = shown.iter().filter_map(|line| line.strip_prefix("> ")).collect();
+    // On a slow machine, a live node may miss the timeout too. Longer timeouts tell the same story.
+    let mut printed = Vec::new();
+    for timeout in [&[][..], &["--", "--ack-timeout", "4s"], &["--", "--ack-timeout", "30s"]] {
+        let output = play(&[&flags, timeout].concat(), &commands.join("\n"));
+        printed = lines(&output).into_iter().map(str::to_owned).collect();
+        if printed == shown {
+            break;
+        }
+    }
+    assert_eq!(printed, shown);
+}
+
+#[test]
 fn a_new_strategy_begins_without_the_faults_of_the_last_one() {
     let script = "loss 100%\ncut n1 n2\nstrategy flood\nn1 broadcast 42\nwait 42\n";
     let output = play(&["--nodes", "2"], script);
