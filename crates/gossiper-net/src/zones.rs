@@ -90,8 +90,8 @@ impl Gossiper {
         KeyState::after(id.0, &stored.record)
     }
 
-    /// Like [`reach_zones`](Self::reach_zones), for a caller that knows whether the message changes a key. With a `key`,
-    /// this node must have applied that change or a newer one. Without one, each stored copy counts.
+    /// Like [`reach_zones`](Self::reach_zones), for a caller that knows whether the message changes a key. Without a
+    /// `key`, each stored copy counts.
     #[doc(hidden)]
     pub async fn reach_of_write(
         &self,
@@ -101,7 +101,8 @@ impl Gossiper {
         zones: usize,
         time: Duration,
     ) -> ZoneReach {
-        let key = key.map(|(topic, key)| self.0.log.key_state(&topic.name, key));
+        let state = |(topic, key): (&Topic, _)| self.0.log.key_state_after(id.0, &topic.name, key);
+        let key = key.map(|key| state(key).unwrap_or_else(KeyState::unattainable));
         let at = self.wait_for_holders(id, key, Goal::Any { count, zones }, time).await;
         self.0.links.with_members(|members| reach_of(members, &at))
     }

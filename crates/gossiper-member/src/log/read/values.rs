@@ -120,12 +120,12 @@ impl Log {
         Some((version, id?))
     }
 
-    /// How new a key is here. If the node knows nothing of the key, no other node can be shown to be as new.
-    pub fn key_state(&self, topic: &str, key: &str) -> KeyState {
-        match self.lock().applied(topic, key) {
-            Some(rank) => KeyState { topic: topic.into(), key: key.into(), rank },
-            None => KeyState::unattainable(),
-        }
+    /// How new a key is here, unless the node has yet to apply this change of the key, or has forgotten the key. For
+    /// example, a retry gets the id of its first attempt while that message is still hidden.
+    pub fn key_state_after(&self, id: RumorId, topic: &str, key: &str) -> Option<KeyState> {
+        let index = self.lock();
+        let rank = index.applied(topic, key).filter(|_| index.coverage.contains(id))?;
+        Some(KeyState { topic: topic.into(), key: key.into(), rank })
     }
 
     /// Whether a key is at least as new here, and the message that decides it is intact.

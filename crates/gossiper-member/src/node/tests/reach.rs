@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::cluster::{Cluster, STEP, for_cases};
 use crate::format::meaning::Draft;
-use crate::format::packet::Packet;
+use crate::format::packet::{KeyState, Packet};
 use crate::format::record::Record;
 use crate::format::values::Exchange;
 use crate::model::numbers::Version;
@@ -37,6 +37,8 @@ struct Wait {
     id: RumorId,
     /// An index into the changes. `None` for a plain message.
     change: Option<usize>,
+    /// Whether members can answer without the message itself, because the node that asks knows how new the key must be.
+    is_prompt: bool,
     answers: mpsc::UnboundedReceiver<NodeId>,
     answered: BTreeSet<usize>,
     /// Since when each member owes its answer.
@@ -47,6 +49,8 @@ struct World {
     cluster: Cluster,
     changes: Vec<Change>,
     waits: Vec<Wait>,
+    /// Otherwise, a replaced change may be gone before a member has got it.
+    keeps_replaced: bool,
 }
 
 impl World {
@@ -74,6 +78,17 @@ impl World {
         }
     }
 
+    /// A client retries the last change at a node that holds it, but may not show it yet.
+    fn retry(&mut self, at: usize) {
+        let last = self.waits.iter().rfind(|wait| wait.change.is_some());
+        if let Some(&Wait { id, change, .. }) = last
+            && self.cluster.hosts[at].node.cx.core.holds(id)
+            && self.keeps_replaced
+        {
+            self.ask(at, id, change);
+        }
+    }
+
     fn remove_topic(&mut self, at: usize) {
         for meaning in self.cluster.hosts[at].log.clearing(TOPIC, self.cluster.now.wall()) {
             let Draft::Clear { version, .. } = meaning else { unreachable!() };
@@ -85,10 +100,12 @@ impl World {
     fn ask(&mut self, at: usize, id: RumorId, change: Option<usize>) {
         let (holders, answers) = mpsc::unbounded_channel();
         let key = change.and_then(|change| self.changes[change].key);
-        let key = key.map(|key| self.cluster.hosts[at].log.key_state(TOPIC, key));
+        let state = |key| self.cluster.hosts[at].log.key_state_after(id, TOPIC, key);
+        let key = key.map(|key| state(key).unwrap_or_else(KeyState::unattainable));
+        let is_prompt = key != Some(KeyState::unattainable());
         self.cluster.pass(at, Input::Ask { id, key, count: SIZE, holders });
         let (answered, due_since) = Default::default();
-        self.waits.push(Wait { id, change, answers, answered, due_since });
+        self.waits.push(Wait { id, change, is_prompt, answers, answered, due_since });
     }
 
     /// Whether a read at a member can come from the wait's change or a newer one, and whether it must.
@@ -100,7 +117,7 @@ impl World {
         let read = self.cluster.get(member, TOPIC, own.key.unwrap());
         let of_key = self.changes.iter().filter(|it| it.key.is_none() || it.key == own.key);
         let may = of_key.filter(|it| it.rank >= own.rank).any(|it| it.reads.contains(&read));
-        (may, may && read.is_some())
+        (may, may && read.is_some() && wait.is_prompt)
     }
 
     fn run_for(&mut self, time: Duration) {
@@ -131,10 +148,12 @@ impl World {
 }
 
 fn play(random: &mut Random) {
-    let flags = Retention { count: random.pick(&[1, usize::MAX]), ..Retention::default() };
+    let keeps_replaced = random.chance(2);
+    let flags =
+        Retention { count: if keeps_replaced { usize::MAX } else { 1 }, ..Retention::default() };
     let retentions = Retentions { topics: [(TOPIC.into(), flags)].into(), ..Retentions::default() };
     let cluster = Cluster::retaining(SIZE, retentions);
-    let mut world = World { cluster, changes: Vec::new(), waits: Vec::new() };
+    let mut world = World { cluster, changes: Vec::new(), waits: Vec::new(), keeps_replaced };
     world.cluster.connect_all(0..SIZE);
     world.run_for(3 * SECOND);
     for _ in 0..6 {
@@ -155,6 +174,7 @@ fn play(random: &mut Random) {
                     world.ask(at, id, None);
                 }
                 3 => world.remove_topic(at),
+                4 => world.retry(at),
                 _ => world.change_key(at, random),
             }
             world.run_for(STEP * random.pick(&[2, 20, 400]));
