@@ -28,7 +28,7 @@ use crate::follow::PatternError;
 use crate::gossiper::{Gossiper, Inner};
 use crate::incoming::accept_all;
 use crate::links::{Links, Me, Timeouts};
-use crate::run::{Command, Task};
+use crate::run::{Command, Stop, Task};
 use crate::stats::Counters;
 use crate::status::Board;
 use crate::storage::{self, now, random};
@@ -305,7 +305,7 @@ impl Builder {
                     // iroh's router does the same for a node from `spawn`.
                     tracing::error!("the node shuts down, because it can no longer listen on {listen}");
                     if let Some(commands) = commands.upgrade() {
-                        _ = commands.send(Command::Stop { leaves: false });
+                        _ = commands.send(Command::Stop(Stop::default()));
                     }
                     node.await;
                 }

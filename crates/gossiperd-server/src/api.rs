@@ -30,6 +30,7 @@ mod zones;
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
 use axum::routing::{delete, get, post};
 use axum::{Extension, Router, middleware};
@@ -44,6 +45,10 @@ use crate::lifecycle::Lifecycle;
 use crate::outage::Outage;
 use crate::page;
 use crate::refusal::{self, Refusal};
+
+/// How long a node that stops may wait for its requests and then for its peers. Its process ends after four seconds, and
+/// the node must log before that if a peer hasn't confirmed its messages.
+const STOP_TIME: Duration = Duration::from_millis(3_600);
 
 /// Serves the API until `stop` or until the node has left, and then stops the node.
 pub(crate) async fn serve(
@@ -64,9 +69,10 @@ pub(crate) async fn serve(
         () = stop => {}
         _ = lifecycle.left.wait() => {}
     }
+    let deadline = Instant::now() + STOP_TIME;
     let _closed = changes.finish().await;
     // This also ends the subscriptions, and with them the streams.
-    gossiper.shutdown().await;
+    gossiper.shutdown_by(deadline).await;
 }
 
 fn router(

@@ -30,7 +30,7 @@ use crate::upload::{BODY_MAX, Payload};
 const GROUP_BYTES: usize = 4 << 20;
 /// The memory of such a write besides its value. It is a guess.
 const WRITE_BYTES: usize = 2 << 10;
-/// How long a node that stops goes on with the requests that it has started. Its process ends after four seconds.
+/// How long a node that stops goes on with the requests that it has started. Its peers get the rest of [`STOP_TIME`](super::STOP_TIME).
 const FINISH_TIME: Duration = Duration::from_secs(3);
 
 /// Each request shares this lock while it writes, so that a clean stop doesn't leave a part of its changes.
