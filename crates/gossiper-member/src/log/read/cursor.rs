@@ -526,7 +526,7 @@ impl Cursor {
         if self.feed.is_none() && frontier.fits_names() {
             let has_next = !self.ready.is_empty();
             for &id in self.losses.at(&self.log, &self.view.selection, position, has_next).ids() {
-                frontier.to_mut().add(Mark { position: Position::START, id }, false);
+                frontier.to_mut().add_lost(id);
             }
         }
         for gap in self.log.lock().losses.gaps.all() {

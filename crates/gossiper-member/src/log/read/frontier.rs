@@ -37,6 +37,8 @@ struct Last {
 /// If a bookmark can't name all publishers, it prefers those with the highest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Recency {
+    /// The subscriber has only passed a notice of the publisher's messages. Without this id, it gets that notice again.
+    Lost,
     /// The position of the publisher's last message is unknown.
     Earlier,
     At(Position),
@@ -64,6 +66,11 @@ impl Frontier {
 
     pub(super) fn add(&mut self, mark: Mark, is_kept: bool) {
         self.join(Last { id: mark.id, recency: Recency::At(mark.position), is_kept });
+    }
+
+    /// Takes in the last of some messages that this log has never had.
+    pub(super) fn add_lost(&mut self, id: RumorId) {
+        self.join(Last { id, recency: Recency::Lost, is_kept: false });
     }
 
     fn join(&mut self, new: Last) {
