@@ -75,18 +75,19 @@ impl Parting {
         if self.unconfirmed.is_empty() && (self.owed.is_empty() || self.served.contains(&from)) {
             return;
         }
-        let has_everything = frame.summary == summary(cx);
-        let first_lacking = |span: &Span| match has_everything {
-            true => None,
-            false => first_unlisted(frame, cx.me, span),
-        };
-        // Digests leave out retired streams, and only a stream without messages can retire.
-        let is_served = |span: &Span| first_lacking(span).is_none() || !span.is_offered(cx);
-        if (has_everything || frame.streams.is_some()) && self.owed.iter().all(is_served) {
+        if frame.summary == summary(cx) {
             self.served.insert(from);
+            self.unconfirmed.clear();
+        } else if frame.streams.is_some() {
+            // A peer can't get what this node has removed or can't read. That includes retired streams, which digests leave out.
+            if !self.owed.iter().any(|span| cx.core.offers_any(&span.unlisted(frame, cx.me))) {
+                self.served.insert(from);
+            }
+            self.unconfirmed.retain_mut(|span| {
+                let first_lacking = span.unlisted(frame, cx.me).ranges().next();
+                first_lacking.map(|(first, _)| span.first = first).is_some()
+            });
         }
-        self.unconfirmed
-            .retain_mut(|span| first_lacking(span).map(|first| span.first = first).is_some());
     }
 
     /// At most this many messages of this run are at no peer.
@@ -125,26 +126,26 @@ impl Parting {
 }
 
 impl Span {
-    /// Whether the node could still send a peer any of these messages.
-    fn is_offered(&self, cx: &Context) -> bool {
+    /// The messages of this span that a frame doesn't list in a digest.
+    fn unlisted(&self, frame: &Frame, me: NodeId) -> StreamDigest {
         let Self { incarnation, first, last } = *self;
-        let beyond = vec![(first, last)];
-        cx.core.offers_any(&StreamDigest { origin: cx.me, incarnation, upto: 0, beyond })
+        let mut streams = frame.streams.iter().flatten();
+        let stream = streams.find(|it| (it.origin, it.incarnation) == (me, incarnation));
+        let (mut beyond, mut next) = (Vec::new(), first);
+        for (start, end) in stream.into_iter().flat_map(|it| it.ranges()) {
+            if (next + 1..=last).contains(&start) {
+                beyond.push((next, start - 1));
+            } else if start > last {
+                break;
+            }
+            next = next.max(end.min(last) + 1);
+        }
+        beyond.extend((next <= last).then_some((next, last)));
+        StreamDigest { origin: me, incarnation, upto: 0, beyond }
     }
 }
 
 /// The summary that the core puts into its frames.
 fn summary(cx: &mut Context) -> Summary {
     Summary { hash: cx.core.set_digest().0 as u64, count: cx.core.rumor_count() }
-}
-
-/// The first message of a span that a frame doesn't list in a digest, if there is such a message.
-fn first_unlisted(frame: &Frame, me: NodeId, span: &Span) -> Option<u64> {
-    let mut streams = frame.streams.iter().flatten();
-    let stream = streams.find(|it| (it.origin, it.incarnation) == (me, span.incarnation));
-    let mut ranges = stream.into_iter().flat_map(|stream| stream.ranges());
-    match ranges.find(|&(first, last)| (first..=last).contains(&span.first)) {
-        Some((_, last)) => (last < span.last).then(|| last + 1),
-        None => Some(span.first),
-    }
 }
