@@ -348,7 +348,8 @@ impl Feed {
             _ => &[],
         };
         let first_change = changes.first().map_or(Position::END, |&(position, _)| position);
-        if !changes.is_empty() && self.may_have_lost(&index, before) {
+        let has_entries = self.serial < index.journal.end();
+        if (has_entries || !changes.is_empty()) && self.may_have_lost(&index, before) {
             self.extend_run(&index);
         }
         let bound = self.take_journal(&index, scanned, first_change);

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::mem;
-use std::ops::Range;
 use std::time::Duration;
 
 use gossiper_core::{NodeId, RumorId, StreamDigest};
@@ -57,7 +56,7 @@ pub(crate) struct World {
     spread: (usize, usize),
 }
 
-pub(crate) fn for_each_world(seeds: Range<u64>, mut play: impl FnMut(World)) {
+pub(crate) fn for_each_world(seeds: impl IntoIterator<Item = u64>, mut play: impl FnMut(World)) {
     for_seeds(seeds, |seed| play(World::new(seed)));
 }
 
@@ -273,6 +272,15 @@ impl World {
             Some(Meaning::Value { version, lifetime_ms, .. }) => (version, lifetime_ms),
             other => panic!("{id:?} is {other:?}"),
         }
+    }
+
+    /// How long ago a message was published.
+    pub(crate) fn age(&self, id: RumorId) -> Duration {
+        Duration::from_millis(TIME_MS + self.ms - self.published[&id].time_ms())
+    }
+
+    pub(crate) fn retention(&self) -> Retention {
+        self.retentions.default
     }
 
     /// How much of its TTL a change has left, if it has one.

@@ -16,6 +16,9 @@ use crate::model::sleep::Sleep;
 
 const PATTERNS: [&[&str]; 6] = [&["t.b"], &["t.a"], &[">"], &["t.*"], &["t", "t.b"], &["*.b", "a"]];
 
+/// In this seed, retention removes all changes that a stalled watcher hasn't read, and two keys expire in another order.
+const ONLY_EXPIRIES_ARE_LEFT: u64 = 17_990_760_760_333;
+
 struct Watcher {
     selection: Selection,
     watch: Watch,
@@ -214,7 +217,7 @@ fn play(mut world: World) -> usize {
 
 #[test]
 fn a_watcher_sees_only_states_of_its_node_and_ends_with_the_last_one() {
-    for_each_world(0..5, |world| _ = play(world));
+    for_each_world((0..5).chain([ONLY_EXPIRIES_ARE_LEFT]), |world| _ = play(world));
 }
 
 #[test]
