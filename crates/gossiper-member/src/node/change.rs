@@ -168,17 +168,13 @@ impl Changes {
             unreachable!("only changes of keys wait");
         };
         let topic = record.topic();
-        let seen = match condition {
-            None => cx.log.seen(topic, key, cx.clock.at(cx.now.at)),
-            Some(condition) => {
-                let (seen, state) = self.current(cx, topic, key);
-                if !condition.holds(state.value) {
-                    return refuse(publisher, state);
-                }
-                extras.replaces = Some(seen.id.map_or(Replaced::Nothing, Replaced::Change));
-                seen
+        let (seen, state) = self.current(cx, topic, key);
+        if let Some(condition) = condition {
+            if !condition.holds(state.value) {
+                return refuse(publisher, state);
             }
-        };
+            extras.replaces = Some(seen.id.map_or(Replaced::Nothing, Replaced::Change));
+        }
         // A removal must also win over a value that hasn't arrived here yet.
         let is_removal = *lifetime_ms == Some(0);
         if !is_removal && let Err(refusal) = cx.log.check_budget(topic, key) {

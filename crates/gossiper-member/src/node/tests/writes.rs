@@ -70,7 +70,8 @@ fn a_node_at_its_memory_budget_removes_a_key_whose_value_has_not_arrived() {
 
 #[test]
 fn conditions_hold_as_if_each_write_were_stored_at_once() {
-    for_seeds(0..100, |seed| {
+    // In the last two seeds, the clock goes back, and a plain write must beat a conditional one that isn't stored yet.
+    for_seeds((0..100).chain([17_990_760_760_072, 17_990_760_760_484]), |seed| {
         let (mut host, mut random) = (Host::new(), Random(seed));
         for _ in 0..10 {
             if random.bits() % 2 == 0 {
