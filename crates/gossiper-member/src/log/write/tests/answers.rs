@@ -10,9 +10,19 @@ use gossiper_core::RumorId;
 
 use super::world::{KEYS, TOPICS, World, for_each_world};
 use crate::format::meaning::{Draft, Meaning};
-use crate::log::Rank;
+use crate::log::{Rank, Summary};
 use crate::model::numbers::{Offset, Version};
 use crate::model::ranges::digests_of;
+
+/// In these seeds, a start changes a topic's age twice, removes an overdue message twice, and must remember the idempotency
+/// key of a replaced preview.
+const FOUND: [u64; 5] = [
+    17_990_760_760_046,
+    17_990_760_760_133,
+    17_990_760_760_083,
+    17_990_760_760_168,
+    17_990_760_760_100,
+];
 
 /// The change that wins each key of a topic, among the messages that the log says its keys reflect.
 fn winners(world: &World, topic: &str) -> BTreeMap<String, (Version, RumorId)> {
@@ -121,6 +131,40 @@ fn check_holdings(world: &World) {
     }
 }
 
+/// A topic is as old as one of its messages, and no older than a message that subscribers can still get.
+fn check_age(world: &World, summary: &Summary) {
+    let of_topic = || world.published.iter().filter(|it| it.1.topic() == &*summary.name);
+    assert!(of_topic().any(|(&id, _)| world.age(id) <= summary.age), "{summary:?} is too young");
+    let held = held(world);
+    for (&id, record) in of_topic().filter(|it| held.contains(it.0)) {
+        let is_removal = matches!(record.meaning(), Some(Meaning::Clear { .. }));
+        let counts = !is_removal && !world.writer.is_hidden(id);
+        assert!(!counts || summary.age <= world.age(id), "{summary:?} is older than {id:?}");
+    }
+}
+
+fn held(world: &World) -> BTreeSet<RumorId> {
+    world.log().ids_after(Offset::START, usize::MAX).into_iter().map(|it| it.1).collect()
+}
+
+/// Whether the node has kept a message for longer than it had to, so that a start may remove it.
+///
+/// A late message counts as young as the one before it, until a start no longer finds that one. And a key's previous value
+/// outlasts retention, until a start finds the preview of a later change that is still under way.
+fn is_overdue(world: &World, id: RumorId) -> bool {
+    let change_of = |id: RumorId| match world.published[&id].meaning()? {
+        Meaning::Value { key, version, .. } => {
+            Some(((world.published[&id].topic(), key), (version, id)))
+        }
+        _ => None,
+    };
+    let is_lasting = change_of(id).is_some() && world.change(id).1.is_none();
+    let has_successor = change_of(id).is_some_and(|(key, rank)| {
+        world.under_way.iter().filter_map(|&it| change_of(it)).any(|it| it.0 == key && it.1 > rank)
+    });
+    world.age(id) > world.retention().age && (!is_lasting || has_successor)
+}
+
 /// The answers that a restart must not change, by question.
 fn answers(world: &World) -> BTreeMap<String, String> {
     let (log, now, mut all) = (world.log(), world.now(), BTreeMap::new());
@@ -142,9 +186,11 @@ fn answers(world: &World) -> BTreeMap<String, String> {
         ask(format!("shown {id:?}"), &log.has_shown(record.topic(), id));
     }
     for (topic, before) in TOPICS.into_iter().zip(iter::once(None).chain(TOPICS.map(Some))) {
-        ask(format!("summary {topic}"), &log.next_topic(before, now.at));
+        // A start recomputes the ages from the remaining messages, so `check_age` looks at those.
+        let summary =
+            log.next_topic(before, now.at).map(|it| Summary { age: Duration::ZERO, ..it });
+        ask(format!("summary {topic}"), &summary);
         ask(format!("size {topic}"), &log.size(topic));
-        // Only the bytes must stay the same, because a start recomputes the ages from the remaining messages.
         ask(format!("headroom {topic}"), &log.headroom(topic).bytes);
         ask(format!("limit {topic}"), &(log.is_at_limit(topic), log.is_close_to_limit(topic)));
         ask(format!("clearing {topic}"), &log.clearing(topic, now.wall()));
@@ -170,8 +216,13 @@ fn play(mut world: World) {
         (0..10).for_each(|_| world.step());
         world.tick();
         if world.random.chance(2) {
-            let before = answers(&world);
+            let (mut before, held_before) = (answers(&world), held(&world));
             world.restart(false);
+            let removed = &held_before - &held(&world);
+            if !removed.is_empty() && removed.iter().all(|&id| is_overdue(&world, id)) {
+                before = answers(&world);
+                world.restart(false);
+            }
             let after = answers(&world);
             for question in BTreeSet::from_iter(before.keys().chain(after.keys())) {
                 let (before, after) = (before.get(question), after.get(question));
@@ -182,6 +233,9 @@ fn play(mut world: World) {
         }
         TOPICS.into_iter().for_each(|topic| check_keys(&world, topic));
         check_holdings(&world);
+        let next = |after: Option<&str>| world.log().next_topic(after, world.now().at);
+        iter::successors(next(None), |it| next(Some(&it.name)))
+            .for_each(|it| check_age(&world, &it));
     }
 }
 
@@ -193,5 +247,5 @@ fn the_answers_follow_from_the_covered_messages_and_outlast_a_restart() {
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_the_answers_follow_from_the_covered_messages_and_outlast_a_restart() {
-    for_each_world(3..70, play);
+    for_each_world((3..70).chain(FOUND), play);
 }
