@@ -334,6 +334,8 @@ impl Links {
             state.wires.drain().map(|(_, wire)| wire).collect()
         };
         self.0.has_changed.send_replace(());
+        // A connection ends when one side has read the other's last packet, so even a new one must be read.
+        wires.iter().for_each(|wire| wire.shared.is_announced.notify_one());
         // Without their queues, the writers finish.
         let connections: Vec<Connection> = wires.into_iter().map(|wire| wire.connection).collect();
         let closed = async {

@@ -59,7 +59,7 @@ pub(super) struct Shared {
     /// Member records for the peer, by name. They don't wait in the queue, so it can't be too full
     /// for them.
     members: Mutex<BTreeMap<String, Member>>,
-    /// This node knows that the peer is up, so packets from it may come.
+    /// Packets from the peer may come, because this node knows that the peer is up, or because this node stops.
     pub(super) is_announced: Notify,
 }
 

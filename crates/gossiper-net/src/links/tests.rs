@@ -355,6 +355,20 @@ async fn a_node_that_closes_remains_a_member_and_its_last_packets_arrive() {
 }
 
 #[tokio::test]
+async fn two_nodes_that_close_before_they_have_announced_each_other_do_not_wait() {
+    let (a, b) = (start("a", 1, 1).await, start("b", 2, 1).await);
+    // While its events have no room, a node can't announce the new member.
+    let _full = a.links.0.events.reserve_many(a.events.max_capacity()).await.unwrap();
+    let _full = b.links.0.events.reserve_many(b.events.max_capacity()).await.unwrap();
+    b.links.join(vec![a.address("a")]).unwrap();
+    until("the connection", || [&a, &b].iter().all(|it| !it.links.state().wires.is_empty())).await;
+    let time = Timeouts::NEVER.close;
+    timeout(PATIENCE, async { tokio::join!(a.links.close(time), b.links.close(time)) })
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
 async fn a_peer_that_does_not_read_loses_packets_but_not_the_member_list() {
     let (mut a, mut b) = pair().await;
     let rumor = |sequence| {
