@@ -7,7 +7,7 @@ use std::{env, fs, thread};
 use gossiper_net::Secret;
 
 use super::{Load, Network, Usage, in_own_thread};
-use crate::support::{Cluster, GOSSIPERD, Node, wait_until};
+use crate::support::{Cluster, GOSSIPERD, Node};
 use crate::volume::Volume;
 
 const NODES: usize = 4;
@@ -79,7 +79,8 @@ impl Life {
         let (node, volume) = (&self.nodes[round % NODES], &self.volumes[round % NODES]);
         let backup = node.data.join("backup");
         fs::create_dir(&backup).unwrap();
-        wait_until("the node can't store", || {
+        // The node first fills the room that its files have already, which is at most 32 MiB.
+        let is_full = (0..100).any(|_| {
             for file in fs::read_dir(node.data.join("log")).unwrap().flatten() {
                 _ = fs::hard_link(file.path(), backup.join(file.file_name()));
             }
@@ -89,6 +90,7 @@ impl Life {
             let answer = node.api.call(&request, vec![0; 1 << 20]);
             answer.unwrap().0 == 503
         });
+        assert!(is_full, "the node has stored 100 MiB on a full volume");
         thread::sleep(self.pause);
         fs::remove_dir_all(backup).unwrap();
         assert!(volume.resize(VOLUME_BYTES));
