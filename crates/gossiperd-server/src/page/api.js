@@ -27,8 +27,9 @@ async function api(method, path, query = {}, body, condition = {}) {
   if (Object.keys(condition).length) url.searchParams.set("conditional", "true");
   const headers = token ? { ...condition, Authorization: `Bearer ${token}` } : condition;
   const options = { method, headers, body, cache: "no-store", redirect: "error", signal: AbortSignal.timeout(PATIENCE_MS) };
-  const response = await fetch(url, options).catch(() => Promise.reject(new Error("the node doesn't answer")));
-  const answer = await response.json().catch(() => null);
+  const silence = () => Promise.reject(new Error("the node doesn't answer"));
+  const response = await fetch(url, options).catch(silence);
+  const answer = await response.json().catch((error) => (error instanceof SyntaxError ? null : silence()));
   if (path[0] === "cluster") showStatus(response.headers, !answer?.storage_error);
   if (response.ok && answer) return answer;
   throw Object.assign(new Error(answer?.error ?? `the server answered with status ${response.status}`), { status: response.status });
