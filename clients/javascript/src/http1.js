@@ -32,8 +32,15 @@ export function fetchWithHttp1(url, request) {
   return fetch(url, isNeeded ? /** @type {RequestInit} */ ({ ...request, dispatcher }) : request);
 }
 
-/** undici 8 can come with Node or from npm. undici 7 puts the same dispatcher in both places. */
+/**
+ * Only Node's own undici counts. Any module may import undici 8 from npm, and the option
+ * `dispatcher` would then displace the agent of a program that wraps `fetch`.
+ */
 function hasUndici8() {
-  // Node loads undici, which sets the dispatchers, when a class such as `Response` is first read.
-  return globals.Response && globals[CURRENT] && globals[CURRENT] !== globals[LEGACY];
+  if (!(parseInt(globals.process?.versions?.undici) >= 8)) return false;
+  // Node loads its undici when a class such as `Response` is first read. That sets both
+  // dispatchers, and so would replace an agent that the program has given to an older undici.
+  // If Node's `fetch` then uses HTTP/2 for one request, the retry still gets another connection.
+  if (!globals[LEGACY]) void globals.Response;
+  return Boolean(globals[CURRENT]);
 }

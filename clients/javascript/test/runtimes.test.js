@@ -68,6 +68,7 @@ test("Next.js gets its own signal for a dynamic page back", async (cluster) => {
 test("only a mock gets a request's options unchanged", async () => {
   const program = `
     const { fetchWithHttp1 } = await import("./src/http1.js");
+    Object.defineProperty(process.versions, "undici", { value: "8.0.3" });
     new Response();
     globalThis.fetch = (url, { dispatcher }) => dispatcher.dispatch({}, { onRequestStart() {} });
     for (const isMockActive of [true, false, undefined]) {
@@ -77,6 +78,38 @@ test("only a mock gets a request's options unchanged", async () => {
     }`;
   assert.equal(await run(program, { NO_COLOR: "1" }), "undefined\nfalse\nfalse");
 });
+
+test("another module's undici 8 doesn't displace the agent of a wrapper", async () => {
+  const program = `
+    const { fetchWithHttp1 } = await import("./src/http1.js");
+    Object.defineProperty(process.versions, "undici", { value: "7.16.0" });
+    new Response();
+    globalThis[Symbol.for("undici.globalDispatcher.2")] = { dispatch() {} };
+    globalThis.fetch = (url, request) => ({ dispatcher: "agent", ...request });
+    console.log(fetchWithHttp1("https://127.0.0.1", {}).dispatcher);`;
+  assert.equal(await run(program), "agent");
+});
+
+const WAYS_TO_SET_AN_AGENT = {
+  "the global dispatcher": "undici.setGlobalDispatcher(agent); globalThis.fetch = undici.fetch",
+  "a wrapper": "globalThis.fetch = (url, it) => undici.fetch(url, { ...it, dispatcher: agent })",
+};
+for (const [way, setAgent] of Object.entries(WAYS_TO_SET_AN_AGENT)) {
+  test(`an older undici gets a private CA from ${way}`, async (cluster) => {
+    const node = await cluster.tlsNode();
+    const program = `
+      import { readFileSync } from "node:fs";
+      import { Gossiper } from "gossiper";
+      import undici from "undici";
+      const agent = new undici.Agent({ connect: { ca: readFileSync(process.env.CA) } });
+      ${setAgent};
+      const gossiper = new Gossiper("${node.url}", { retryFor: 0, timeout: 60_000 });
+      await gossiper.topic("t").set("k", "v");
+      console.log((await gossiper.topic("t").view()).get("k"));
+      await gossiper.close();`;
+    assert.equal(await run(program, { CA: `${cluster.folder}/ca.pem` }), "v");
+  });
+}
 
 for (const name of ["undici", "node-fetch"]) {
   test(`the client works with the fetch of ${name}`, async (cluster) => {
