@@ -20,6 +20,9 @@ const REACH_MAX = 1000;
 // A shorter TTL was probably meant as seconds, which the Python client takes.
 const TTL_SUSPECT = 500;
 const NOT_REACHED = 202;
+// A hung node must not delay a shutdown, so an unfinished opening gets only this time for its
+// removal when the client closes. The requests are then aborted, and the key expires.
+const UNDO_PATIENCE = 1000;
 
 /**
  * Each client's holds whose last renewal found no node. An outage lasts while there are any.
@@ -54,6 +57,8 @@ export class Hold {
   /** An attempt has failed, but a node may have applied it. */
   #isInDoubt = false;
   #stop = new AbortController();
+  /** Unlike `#stop`, this aborts the requests that are under way. */
+  #giveUp = new AbortController();
   #alarm = new Alarm();
   #stopListening = () => {};
   /** The first write, or later the renewals. @type {Promise<void> | undefined} */
@@ -94,6 +99,11 @@ export class Hold {
     return this.#stop.signal.aborted;
   }
 
+  /** Whether a node has ever confirmed a write of this hold. */
+  get #wasStored() {
+    return this.#renewedAt > -Infinity;
+  }
+
   /**
    * The signal doesn't abort the first write, which could then overtake the removal.
    * @param {AbortSignal} [signal]
@@ -109,7 +119,7 @@ export class Hold {
     await Promise.race([this.#keeping, aborted]);
     this.#stopListening();
     if (signal?.aborted) {
-      this.close();
+      this.#beginClosing();
       throw signal.reason;
     }
     try {
@@ -126,7 +136,14 @@ export class Hold {
     return this;
   }
 
-  close() {
+  async close() {
+    const timer = setTimeout(() => {
+      if (!this.#wasStored) this.#giveUp.abort(new GossiperError("the client is closed"));
+    }, UNDO_PATIENCE);
+    await this.#beginClosing().finally(() => clearTimeout(timer));
+  }
+
+  #beginClosing() {
     if (!this.#closing) this.#removals.set(this.#renewal.path, (this.#closing = this.#close()));
     return this.#closing;
   }
@@ -174,12 +191,13 @@ export class Hold {
    * @param {Request} request
    */
   async #write(request) {
+    const { signal } = this.#giveUp;
     let storedAt;
     let failure;
     for (const url of this.#nodes.urls) {
       const began = performance.now();
       try {
-        const { status } = await this.#send(url, { ...request, field: "id" });
+        const { status } = await this.#send(url, { ...request, field: "id", signal });
         if (status !== NOT_REACHED) return began;
         storedAt = began;
         this.#nodes.avoid(url);
@@ -195,7 +213,10 @@ export class Hold {
 
   /** @param {string} url @param {Request} request */
   async #send(url, request) {
-    const outcome = await this.#nodes.trySend(url, request);
+    const outcome = await this.#nodes.trySend(url, request).catch((error) => {
+      this.#isInDoubt ||= this.#giveUp.signal.aborted;
+      throw error;
+    });
     if (!(outcome instanceof Miss)) return outcome;
     this.#isInDoubt ||= outcome.mayHaveApplied;
     const isInvalid = outcome.error instanceof RefusedError && outcome.error.status === 400;
@@ -212,7 +233,7 @@ export class Hold {
     await this.#keeping;
     this.#failing.delete(this);
     // If this hold has stored nothing, a value of the key is another program's.
-    if (this.#renewedAt > -Infinity || this.#isInDoubt) {
+    if (this.#wasStored || this.#isInDoubt) {
       await this.#write(this.#removal).catch((error) => {
         this.#warn("can't remove", `${reasonOf(error)}; it will expire`);
       });

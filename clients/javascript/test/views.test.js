@@ -1,7 +1,9 @@
 // Views, their cache files, and holds. tests/switch tests them under more faults.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { mock } from "node:test";
 import { UnavailableError } from "gossiper";
 import { Cache } from "../src/cache.js";
@@ -269,3 +271,23 @@ test("a hold that is aborted while it opens removes its key", async (cluster) =>
   await gossiper.close();
   assert.deepEqual(await cluster.client(node).topic("t").entries(), []);
 });
+
+for (const isAborted of [false, true]) {
+  const state = isAborted ? "was aborted" : "opens";
+  test(`closing gives up a hold that ${state} at a hung node`, async (cluster) => {
+    const server = createServer().listen(0, "127.0.0.1");
+    cluster.cleanups.push(() => server.close().closeAllConnections());
+    await once(server, "listening");
+    const [url, warnings] = [`http://127.0.0.1:${server.address().port}`, []];
+    const onWarning = (warning) => warnings.push(warning);
+    const gossiper = cluster.client({ url }, { timeout: 6_000_000, onWarning });
+    const visitor = new AbortController();
+    const opening = gossiper.topic("t").hold("k", "v", { ttl: 60_000_000, signal: visitor.signal });
+    const failure = assert.rejects(opening, isAborted ? /aborted/ : /the client is closed/);
+    await once(server, "request");
+    if (isAborted) visitor.abort();
+    await gossiper.close();
+    await failure;
+    assert.match(warnings.join(), /can't remove the key "k".*it will expire/);
+  });
+}

@@ -3,13 +3,14 @@
 import asyncio
 import os
 import signal
+import socket
 from contextlib import suppress
 
 import anyio
 import pytest
 from cluster import NEWEST, Server, free_address
 
-from gossiper import Gossiper
+from gossiper import Gossiper, GossiperError
 
 
 def connections(node):
@@ -179,7 +180,29 @@ def test_a_cancelled_hold_that_has_stored_nothing_removes_nothing(cluster):
     asyncio.run(main())
 
 
-def test_a_cancelled_confirm_ends_its_request_and_stays_pending(cluster):
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_closing_gives_up_a_hold_that_opens_at_a_hung_node(is_cancelled, caplog):
+    async def main(url):
+        gossiper = Gossiper(url, timeout=6000, trust_env=False)
+        opening = asyncio.ensure_future(gossiper.topic("t").hold("k", "v", ttl=60_000))
+        peer, _ = await asyncio.get_running_loop().sock_accept(listener)
+        with peer:
+            await asyncio.get_running_loop().sock_recv(peer, 1)
+            if is_cancelled:
+                opening.cancel()
+            await asyncio.wait_for(gossiper.aclose(), 60)
+            with pytest.raises(asyncio.CancelledError if is_cancelled else GossiperError):
+                await opening
+            assert asyncio.all_tasks() == {asyncio.current_task()}
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
+        asyncio.run(main(f"http://127.0.0.1:{listener.getsockname()[1]}"))
+    assert caplog.text.count("so it will expire") == 1
+
+
+@pytest.mark.parametrize("closes", [False, True])
+def test_a_cancelled_confirm_is_still_stored(cluster, closes):
     node = cluster.node(program=NEWEST)
 
     async def main():
@@ -187,12 +210,17 @@ def test_a_cancelled_confirm_ends_its_request_and_stays_pending(cluster):
             await gossiper.topic("t").publish_batch(["0", "1"])
             async with gossiper.messages("t", reader="r") as messages:
                 await anext(messages)
-                node.pause()
+                # The acknowledgement waits for this lock, so no request has left at the deadline.
+                await messages._reader._sending.acquire()
                 with pytest.raises(TimeoutError):
-                    await asyncio.wait_for(messages.confirm(), 0.05)
-                left = [it.get_coro().__qualname__ for it in asyncio.all_tasks()]
-                node.process.send_signal(signal.SIGCONT)
-                assert "Reader._send_round" not in left
-            assert (await anext(gossiper.messages("t", reader="r"))).text == "1"
+                    await asyncio.wait_for(messages.confirm(), 0.01)
+                if closes:
+                    await messages.aclose()
+                else:
+                    messages._reader._sending.release()
+                    await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
+                assert asyncio.all_tasks() == {asyncio.current_task()}
+                async with gossiper.messages("t", reader="r") as second:
+                    assert (await anext(second)).text == "1"
 
     asyncio.run(main())

@@ -16,15 +16,16 @@ from ._nodes import Nodes, Request, backoff
 from ._pools import Pool
 from ._renewals import Lane
 from ._retries import Miss
-from ._tasks import finish, wait_shielded
+from ._tasks import cancel, finish, wait_shielded
 
 # A renewal begins after a third of the TTL, and gives each node a sixth. So three nodes can fail.
 RENEW_AFTER, ATTEMPT = 1 / 3, 1 / 6
 # The least time for an attempt, and the longest wait for a second node, in seconds.
 ATTEMPT_MIN, REACH_MAX = 0.25, 1.0
 NOT_REACHED = 202
-# A cancelled opening waits this many seconds for the removal. A hung node must not delay the
-# caller's deadline for longer, so the removal then continues in the background.
+# A hung node must not delay a deadline or a shutdown, so an unfinished opening gets only these
+# seconds for its removal. After a cancellation, the removal then continues in the background.
+# When the client closes, the removal is aborted, and the key expires.
 UNDO_PATIENCE = 1.0
 
 
@@ -63,6 +64,11 @@ class Hold:
         """Whether a node has stored a renewal whose TTL hasn't ended."""
         return _clock.now() < self._renewed_at + self._ttl and not self._stop.is_set()
 
+    @property
+    def _was_stored(self) -> bool:
+        """Whether a node has ever confirmed a write of this hold."""
+        return self._renewed_at > -math.inf
+
     async def __aenter__(self) -> Self:
         return self
 
@@ -89,7 +95,9 @@ class Hold:
             await wait_shielded(self._begin_closing(), min(UNDO_PATIENCE, self._nodes.timeout))
             raise
         try:
-            self._task.result()
+            was_aborted = self._stop.is_set() and self._task.cancelled()
+            if not was_aborted:
+                self._task.result()
             if self._stop.is_set():
                 raise GossiperError("the client is closed")
         except BaseException as error:
@@ -207,7 +215,15 @@ class Hold:
         return await self._nodes.send(url, replace(request, query=query))
 
     async def _close_once(self) -> None:
-        await finish(self._begin_closing(), self._nodes.timeout)
+        assert self._task
+        closing = self._begin_closing()
+        if not self._was_stored:
+            await wait_shielded(closing, min(UNDO_PATIENCE, self._nodes.timeout))
+        if self._was_stored:
+            return await finish(closing, self._nodes.timeout)
+        if not closing.done():
+            log.warning("can't remove the key %r, so it will expire: no node answers", self.key)
+        await cancel(closing, self._task)
 
     def _begin_closing(self) -> asyncio.Task[None]:
         assert self._pool
@@ -223,7 +239,7 @@ class Hold:
             # A write that is under way must not overtake the removal.
             await asyncio.wait([self._task])
             # If this hold has stored nothing, a value of the key is another program's.
-            if self._renewed_at > -math.inf or self._is_in_doubt:
+            if self._was_stored or self._is_in_doubt:
                 await self._write(self._removal)
         except Exception as error:
             warn_of(error, "can't remove the key %r, so it will expire: %s", self.key, error)

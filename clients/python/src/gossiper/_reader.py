@@ -12,7 +12,7 @@ from ._arguments import segment
 from ._cursors import MessageCursor, Progress
 from ._errors import GossiperError, RefusedError, keeping_doubt, log, warn_of
 from ._nodes import EVENTS, Nodes, Request
-from ._tasks import Shared
+from ._tasks import cancel
 
 # Seconds between acknowledgements while messages are waiting. It is a guess.
 INTERVAL = 1.0
@@ -50,7 +50,12 @@ class Reader:
         self._round_trip = 0.0
         """How long the last automatic acknowledgement has held up delivery."""
         self._sending = asyncio.Lock()
-        self._next_round: Shared[None] | None = None
+        self._next_round: asyncio.Task[None] | None = None
+        self._rounds: set[asyncio.Task[None]] = set()
+        """The acknowledgements that `confirm` has begun, and that haven't ended."""
+        self._callers = 0
+        """How many calls of `confirm` are waiting."""
+        self._is_closed = False
 
     @property
     def is_due(self) -> bool:
@@ -134,14 +139,39 @@ class Reader:
     async def confirm(self) -> None:
         """Each acknowledgement is a write to the cluster, so concurrent calls share one.
 
-        If all of them are cancelled, the acknowledgement stays pending.
+        If all of them are cancelled, the acknowledgement continues until the reader closes.
         """
-        self._next_round = self._next_round or Shared(self._send_round(), self._forget)
-        await self._next_round.result()
+        if self._next_round is None:
+            self._next_round = asyncio.create_task(self._send_round())
+            self._next_round.add_done_callback(self._forget)
+            self._rounds.add(self._next_round)
+        round = self._next_round
+        self._callers += 1
+        try:
+            await asyncio.wait([round])
+            round.result()
+        finally:
+            self._callers -= 1
+            await self._end_abandoned_rounds()
 
-    def _forget(self, round: Shared[None]) -> None:
+    async def aclose(self) -> None:
+        """A last acknowledgement replaces those of cancelled calls, which may retry for long."""
+        self._is_closed = True
+        await self._end_abandoned_rounds()
+        await self.try_confirm()
+
+    async def _end_abandoned_rounds(self) -> None:
+        if self._is_closed and not self._callers:
+            self._next_round = None
+            await cancel(*self._rounds)
+
+    def _forget(self, round: asyncio.Task[None]) -> None:
+        self._rounds.discard(round)
         if self._next_round is round:
             self._next_round = None
+        # If all callers were cancelled, none retrieves the error. The position stays pending.
+        if not round.cancelled():
+            round.exception()
 
     async def _send_round(self) -> None:
         async with self._sending:

@@ -187,7 +187,7 @@ class Subscription(Generic[T]):
                 await cancel(self._io)
             await self._stream.close()
             if self._reader:
-                await self._reader.try_confirm()
+                await self._reader.aclose()
         except RefusedError as error:
             log.warning("can't confirm the last messages: %s", error)
         finally:
