@@ -8,6 +8,7 @@ import gc
 import itertools
 import os
 import selectors
+import socket
 import stat
 import time
 import uuid
@@ -17,7 +18,7 @@ import anyio
 import pytest
 from cluster import NEWEST, Cluster
 
-from gossiper import Gossiper, _clock
+from gossiper import Gossiper, _addresses, _clock, _hold, _tasks
 
 # This only ends the wait for a socket or a task that has leaked.
 PATIENCE = 20
@@ -147,6 +148,7 @@ def routes(tmp_path_factory):
             "plain": ([plain.url], {}),
             "tls": ([secure.url], {"ca_file": ca}),
             "two urls": ([plain.url, plain.url.replace("127.0.0.1", "localhost")], {}),
+            "name": ([plain.url.replace("127.0.0.1", "localhost")], {}),
         }
 
 
@@ -178,6 +180,13 @@ ROUTED += [("tls", exchange), ("two urls", set_key)]
 CASES = [(*it, canceller) for it in ROUTED for canceller in ("asyncio", "anyio")]
 CASES += [("plain", it, "asyncio twice") for it in (exchange, history, hold)]
 CASES += [("tls", view, "asyncio"), ("two urls", view, "anyio")]
+CASES += [("name", view, "anyio")]
+
+
+@pytest.fixture(autouse=True)
+def patient_holds(monkeypatch):
+    """On a slow machine, a closing client would otherwise leave a key to expire."""
+    monkeypatch.setattr(_hold, "UNDO_PATIENCE", 120)
 
 
 @pytest.mark.parametrize(("route", "call", "canceller"), CASES)
@@ -214,3 +223,76 @@ def test_a_cancelled_call_leaves_nothing(routes, no_collector, skip_time, route,
         assert runner.run(main()) > 5
     gc.collect()
     assert not problems
+
+
+def test_a_cancelled_view_with_tls_leaves_nothing_after_a_race(
+    routes, no_collector, skip_time, monkeypatch
+):
+    """The node's certificate has only an IP address, so that address takes the path of a name."""
+    monkeypatch.setattr("gossiper._transport.is_name", lambda _: True)
+    test_a_cancelled_call_leaves_nothing(routes, no_collector, skip_time, "tls", view, "asyncio")
+
+
+def test_a_cancelled_race_of_addresses_leaves_nothing(no_collector, monkeypatch):
+    """The first address is silent, the second one refuses, and the third one accepts."""
+    monkeypatch.setattr(_addresses, "NEXT_ADDRESS_AFTER", 0.001)
+    turns = Turns()
+
+    async def main(silent, refusing, accepting):
+        loop = asyncio.get_running_loop()
+        sock_connect = loop.sock_connect
+
+        async def resolve(*_, **__):
+            targets = [silent, refusing, accepting]
+            return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", it) for it in targets]
+
+        async def connect(candidate, target):
+            await (loop.create_future() if target is silent else sock_connect(candidate, target))
+
+        async def race():
+            with await _addresses.connect_first("node.test", 80) as winner:
+                assert winner.getpeername() == accepting
+
+        loop.getaddrinfo, loop.sock_connect = resolve, connect
+        before = sockets()
+        for number in itertools.count():
+            was_reached = await run_until_turn(turns, number, "asyncio twice", race)
+            assert sockets() <= before
+            assert asyncio.all_tasks() == {asyncio.current_task()}
+            if not was_reached:
+                return number
+
+    with (
+        socket.socket() as closed,
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(turns)) as runner,
+    ):
+        closed.bind(("127.0.0.1", 0))
+        assert runner.run(main(object(), closed.getsockname(), listener.getsockname())) > 5
+
+
+@pytest.mark.parametrize("runner", ["asyncio", "uvloop"])
+@pytest.mark.parametrize("second_turn", range(6))
+def test_an_upload_that_is_cancelled_twice_leaves_no_socket(no_collector, second_turn, runner):
+    """The peer doesn't read, so asyncio still has data to send when the connection closes."""
+
+    async def main(listener):
+        loop, before = asyncio.get_running_loop(), sockets()
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        async with Gossiper(url, timeout=120, trust_env=False) as gossiper:
+            http = (await gossiper._nodes.pools.current()).http[url]
+            upload = asyncio.create_task(http.put(url, content=bytes(20_000_000)))
+            peer, _ = await loop.sock_accept(listener)
+            with peer:
+                while b"\0" not in await loop.sock_recv(peer, 1000):
+                    pass
+                upload.cancel()
+                for _ in range(second_turn):
+                    await asyncio.sleep(0)
+                await _tasks.cancel(upload)
+                assert upload.cancelled()
+                await assert_end(lambda: sockets() - before - {os.fstat(peer.fileno()).st_ino})
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
+        pytest.importorskip(runner).run(main(listener))

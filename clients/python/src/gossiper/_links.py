@@ -5,10 +5,12 @@ has opened, or while a response closes, that pool keeps the connection but never
 So each connection here has its own httpx transport, which is only reused after a whole answer.
 """
 
+import socket
 import ssl
 import traceback
 from collections import defaultdict, deque
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -22,15 +24,15 @@ from ._proxies import Proxy
 IDLE_MAX = 5.0
 
 
-def dropped_by(error: BaseException, function: str, variable: str) -> Any:
-    """Returns a local variable of a function that the error has interrupted, or `None`.
+def _dropped_stream(error: BaseException) -> Any:
+    """Returns the stream that anyio had connected when the error interrupted it, or `None`.
 
-    asyncio and older versions of anyio connect in a task of their own. If the caller is cancelled
-    just after that task has connected, they drop the open socket, and only the traceback has it.
+    Older versions of anyio connect in a task of their own. If the caller is cancelled just after
+    that task has connected, they drop the open stream, and only the traceback has it.
     """
     for frame, _ in traceback.walk_tb(error.__traceback__):
-        if frame.f_code.co_name == function and variable in frame.f_locals:
-            return frame.f_locals[variable]
+        if frame.f_code.co_name == "connect_tcp" and "connected_stream" in frame.f_locals:
+            return frame.f_locals["connected_stream"]
     return None
 
 
@@ -44,14 +46,24 @@ class Link:
         )
         self._tcp: Any = None
         """The last TCP stream. httpcore only takes charge of it after the handshakes."""
+        self._socket: socket.socket | None = None
 
     async def send(self, request: httpx.Request) -> httpx.Response:
         request.extensions["trace"] = self._trace
         return await self._http.handle_async_request(request)
 
     async def aclose(self) -> None:
-        """The socket closes before the first suspension, so no cancellation can keep it open."""
+        """Shuts the socket down before the first suspension, so no cancellation keeps it open.
+
+        Closing a stream isn't enough. asyncio first waits until the peer has read all data, and
+        older versions of anyio only end that wait after a suspension. A shutdown fails the write.
+        """
         tcp, self._tcp = self._tcp, None
+        raw, self._socket = self._socket, None
+        if raw is not None and raw.fileno() >= 0:
+            # uvloop's socket objects refuse a shutdown, but their duplicates are real sockets.
+            with suppress(OSError), raw.dup() as duplicate:
+                duplicate.shutdown(socket.SHUT_RDWR)
         with anyio.CancelScope(shield=True):
             if tcp is not None:
                 await tcp.aclose()
@@ -60,8 +72,9 @@ class Link:
     async def _trace(self, event: str, info: dict[str, Any]) -> None:
         if event.endswith(".connect_tcp.complete"):
             self._tcp = info["return_value"]
+            self._socket = self._tcp.get_extra_info("socket")
         elif event.endswith(".connect_tcp.failed"):
-            self._tcp = dropped_by(info["exception"], "connect_tcp", "connected_stream")
+            self._tcp = _dropped_stream(info["exception"])
 
 
 class Links:

@@ -8,20 +8,19 @@ import asyncio
 import ssl
 from collections import deque
 from collections.abc import AsyncIterator, Callable
-from typing import Any, cast
+from typing import cast
 
 import h11
 import httpx
 
-from ._links import Links, dropped_by
+from ._addresses import connect_first, is_name
+from ._links import Links
 from ._proxies import Proxy
 
 # The name of an extension. A request with it asks for a `Body`, and its response may have that.
 LIGHT = "gossiper.light"
 HEARTBEAT = b":\n\n"
 FRAMED_HEARTBEAT = b"3\r\n" + HEARTBEAT + b"\r\n"
-# The delay between the attempts for a host's addresses, from RFC 8305.
-NEXT_ADDRESS_AFTER = 0.25
 
 
 class Body(asyncio.Protocol, httpx.AsyncByteStream):
@@ -106,22 +105,25 @@ class Transport(httpx.AsyncBaseTransport):
         if self._proxy or not request.extensions.get(LIGHT):
             return await self._links.send(request)
         url, is_secure = request.url, request.url.scheme == "https"
-        loop = asyncio.get_running_loop()
-        # uvloop lacks this option, and tries one address after another.
-        is_standard = isinstance(loop, asyncio.BaseEventLoop)
-        options: dict[str, Any] = (
-            {"happy_eyeballs_delay": NEXT_ADDRESS_AFTER} if is_standard else {}
-        )
         host, port = url.raw_host.decode(), url.port or (443 if is_secure else 80)
         body, tls = Body(), self._tls() if is_secure else None
         try:
-            await loop.create_connection(lambda: body, host, port, ssl=tls, **options)
+            await _connect(body, host, port, tls)
             return await body.exchange(request)
-        except BaseException as error:
-            if socket := dropped_by(error, "staggered_race", "winner_result"):
-                socket.close()
+        except BaseException:
             await body.aclose()
             raise
 
     async def aclose(self) -> None:
         await self._links.aclose()
+
+
+async def _connect(body: Body, host: str, port: int, tls: ssl.SSLContext | None) -> None:
+    loop = asyncio.get_running_loop()
+    # Other event loops, such as uvloop, connect in their own way, one address after another.
+    if is_name(host) and isinstance(loop, asyncio.BaseEventLoop):
+        winner = await connect_first(host, port)
+        name = host if tls else None
+        await loop.create_connection(lambda: body, sock=winner, ssl=tls, server_hostname=name)
+    else:
+        await loop.create_connection(lambda: body, host, port, ssl=tls)
