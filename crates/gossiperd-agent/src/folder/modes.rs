@@ -3,11 +3,11 @@
 //! A reload may give a file another mode on purpose, such as 600 for a private key, and a restart runs no reload. So a start
 //! changes a file's mode only for one of these reasons:
 //!
-//! | the state has | each file gets |
+//! | reason | the file gets |
 //! | --- | --- |
-//! | the same flag | nothing, unless the file is still waiting for that flag |
-//! | another flag, or none was given | [`Change::Set`] |
-//! | no [`Modes`], because releases up to 0.12.0 drop that field | [`Change::Narrow`] |
+//! | The flag has changed. | [`Change::Replace`] of the previous flag |
+//! | The previous flag is unknown, because releases up to 0.12.0 drop [`Modes`]. | [`Change::NARROW`] |
+//! | The previous start had no flag, or `--take-over` has adopted the file. | [`Change::Set`] |
 //!
 //! The state lists the waiting files before the first of them gets a new flag, and drops each file after its mode is synced. So
 //! after a crash, the next start finishes the change, or undoes it if the flag is the old one again.
@@ -27,25 +27,44 @@ const READ_AND_WRITE: u32 = 0o666;
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Modes {
     flag: Option<u32>,
-    /// A file that someone else has written or edited waits until it is the agent's own, and unedited.
+    /// Only the agent's own files, because each write of the state repeats this list. An edited file waits until the edit is
+    /// undone.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     waiting: BTreeMap<String, Change>,
 }
 
-#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Change {
-    /// The flag has changed, so the file gets exactly that mode.
+    /// The file has never had a flag, so it gets exactly that mode.
     Set,
-    /// The file's mode may be intended, so the file only loses the read and write permissions that the flag lacks.
-    Narrow,
+    /// The file gets the flag if its mode is one of these earlier flags. Someone has chosen any other mode, so the file then
+    /// only loses the read and write permissions that the flag lacks.
+    Replace(BTreeSet<u32>),
 }
 
 impl Change {
-    fn new_mode(self, present: u32, flag: u32) -> u32 {
+    const NARROW: Self = Self::Replace(BTreeSet::new());
+
+    fn new_mode(&self, present: u32, flag: u32) -> u32 {
         match self {
-            Self::Set => flag,
-            Self::Narrow => present & (flag | !READ_AND_WRITE),
+            Self::Replace(earlier) if !earlier.contains(&present) => {
+                present & (flag | !READ_AND_WRITE)
+            }
+            _ => flag,
+        }
+    }
+}
+
+impl Modes {
+    /// What another flag does to a file. A file that is still waiting may have this flag or an earlier one.
+    fn next_change(&self, key: &str) -> Change {
+        match (self.flag, self.waiting.get(key).cloned().unwrap_or(Change::NARROW)) {
+            (Some(flag), Change::Replace(mut earlier)) => {
+                earlier.insert(flag);
+                Change::Replace(earlier)
+            }
+            _ => Change::Set,
         }
     }
 }
@@ -62,14 +81,14 @@ pub(crate) struct ModeOutcome {
 impl State {
     /// Takes the flag of a start, and returns whether the stored state is outdated by that.
     pub(super) fn take_mode_flag(&mut self, flag: Option<u32>) -> bool {
-        let change = match &self.meta.modes {
-            Some(modes) if modes.flag == flag => return false,
-            Some(_) => Change::Set,
-            None => Change::Narrow,
-        };
-        let files = self.records.iter().filter(|(_, record)| record.content().is_some());
+        let previous = self.meta.modes.as_ref();
+        if previous.is_some_and(|modes| modes.flag == flag) {
+            return false;
+        }
+        let change = |key| previous.map_or(Change::NARROW, |modes| modes.next_change(key));
+        let files = self.records.iter().filter(|(_, record)| record.hash.is_some());
         let waiting = match flag {
-            Some(_) => files.map(|(key, _)| (key.clone(), change)).collect(),
+            Some(_) => files.map(|(key, _)| (key.clone(), change(key))).collect(),
             None => BTreeMap::new(),
         };
         self.meta.modes = Some(Modes { flag, waiting });
@@ -89,11 +108,11 @@ impl State {
         let written = BTreeSet::from_iter(self.meta.journal.iter().map(|undo| &undo.key));
         let is_owned = |record: Option<&Record>| record.is_some_and(|it| it.hash.is_some());
         for (key, record) in &edit.records {
-            if written.contains(key) || record.as_ref().and_then(Record::content).is_none() {
+            if written.contains(key) || !is_owned(record.as_ref()) {
                 modes.waiting.remove(key);
-            } else if is_owned(record.as_ref()) && !is_owned(self.records.get(key)) {
-                // `--take-over` has adopted the file, perhaps after the loss of the state.
-                modes.waiting.entry(key.clone()).or_insert(Change::Narrow);
+            } else if !is_owned(self.records.get(key)) {
+                // `--take-over` has adopted the file without writing it.
+                modes.waiting.insert(key.clone(), Change::Set);
             }
         }
     }
@@ -108,23 +127,21 @@ impl Folder {
             return outcome;
         };
         let (mut done, mut files, mut synced) = (Vec::new(), SyncGroup::default(), Ok(()));
-        for (key, &change) in waiting {
+        for (key, change) in waiting {
             let Some(hash) = self.state.records.get(key).and_then(|it| it.hash.as_ref()) else {
                 continue;
             };
             let chmod = match &stored {
                 // A start with the old flag wouldn't know that it has to undo this change.
-                Err(error) if change == Change::Set => Err(io::Error::other(error.to_string())),
+                Err(error) if *change != Change::NARROW => Err(io::Error::other(error.to_string())),
                 _ => self.tree.change_mode(key, hash, &|present| change.new_mode(present, *flag)),
             };
             match chmod {
                 Ok(None) => {}
                 Ok(Some(chmod)) => {
                     outcome.changed += usize::from(chmod.has_changed);
-                    // An earlier process may have been killed between its `chmod` and its sync.
-                    if chmod.has_changed || change == Change::Set {
-                        synced = synced.and(files.add(key, chmod.file));
-                    }
+                    // Also if the mode is unchanged: an earlier process may have been killed between its `chmod` and its sync.
+                    synced = synced.and(files.add(key, chmod.file));
                     done.push(key.clone());
                 }
                 Err(error) => {

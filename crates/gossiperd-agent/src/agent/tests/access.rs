@@ -109,15 +109,48 @@ fn a_waiting_file_that_is_written_again_keeps_the_mode_of_its_reload() {
 }
 
 #[test]
-fn a_file_that_is_taken_over_after_the_loss_of_the_state_only_loses_permissions() {
+fn a_file_that_is_taken_over_gets_the_mode_once() {
     let mut it = Machine::new();
-    for (key, mode) in [("key", 0o600), ("script", 0o777)] {
-        fs::write(it.path(key), "1").unwrap();
-        chmod(&it, key, mode);
-    }
-    it.restart(true, Some(0o644));
-    assert_eq!(it.apply(&["key=1", "script=1"]), NONE);
-    assert_eq!(["key", "script"].map(|key| mode(&it, key)), [0o600, 0o755]);
+    fs::write(it.path("script"), "1").unwrap();
+    chmod(&it, "script", 0o644);
+    it.restart(true, Some(0o755));
+    let values = it.news(&["script=1"]);
+    it.round(values.clone());
+    assert_eq!(mode(&it, "script"), 0o755);
+    chmod(&it, "script", 0o700);
+    it.restart(true, Some(0o755));
+    it.round(values);
+    assert_eq!(mode(&it, "script"), 0o700);
+}
+
+#[test]
+fn a_mode_adds_nothing_to_the_state_for_the_files_of_others() {
+    let mut it = Machine::new();
+    fs::write(it.path("theirs"), "1").unwrap();
+    let values = it.news(&["theirs=1"]);
+    it.round(values.clone());
+    let mentions = |it: &Machine| {
+        let state = fs::read_to_string(it.path(&format!("{PRIVATE}/state"))).unwrap();
+        state.matches("\"theirs\"").count()
+    };
+    let without_flag = mentions(&it);
+    it.restart(false, Some(0o600));
+    it.round(values);
+    assert_eq!(mentions(&it), without_flag);
+}
+
+#[test]
+fn a_file_that_waits_through_several_flags_gets_the_last_one() {
+    let mut it = Machine::new();
+    it.restart(false, Some(0o640));
+    let values = it.news(&["edited=1"]);
+    it.round(values.clone());
+    fs::write(it.path("edited"), "mine").unwrap();
+    it.restart(false, Some(0o600));
+    it.restart(false, Some(0o644));
+    fs::write(it.path("edited"), "1").unwrap();
+    it.round(values);
+    assert_eq!(mode(&it, "edited"), 0o644);
 }
 
 #[test]

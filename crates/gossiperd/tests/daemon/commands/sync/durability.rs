@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::modes::{mode_of, sync_with_chmod};
+use std::os::unix::fs::PermissionsExt as _;
+
+use super::modes::{forget_flag, mode_of, sync_with_chmod};
 use super::*;
 use crate::skip;
 
@@ -256,15 +258,20 @@ fn the_next_start_finishes_or_undoes_a_change_of_the_mode_that_a_crash_has_inter
     if !can_trace() {
         return;
     }
-    for (next_flag, wanted) in [("--mode=640", 0o640), ("--mode=644", 0o644)] {
+    for (next_flag, wanted) in [("--mode=640", 0o640), ("--mode=644", 0o644), ("--mode=664", 0o664)]
+    {
         let cluster = Cluster::new();
         let node = cluster.node_in_memory("a", &[]);
         sync_with_chmod(GOSSIPERD, &cluster, &node, "--mode=644");
+        fs::set_permissions(cluster.path("web/script"), fs::Permissions::from_mode(0o644)).unwrap();
         let mut crash = strace(&cluster, &["--trace=fchmod", "--inject=fchmod:signal=KILL:when=2"]);
         crash.args(["sync", "t", &cluster.path("web"), "--once", "--mode=640"]);
         assert!(!crash.args(["--url", &node.api.url()]).status().unwrap().success());
-        assert_eq!(["key", "site"].map(|key| mode_of(&cluster, key)), [0o640, 0o644]);
-        assert_eq!(sync_with_chmod(GOSSIPERD, &cluster, &node, next_flag).0, [wanted; 3]);
+        assert_eq!(["script", "site"].map(|key| mode_of(&cluster, key)), [0o640, 0o644]);
+        assert_eq!(
+            sync_with_chmod(GOSSIPERD, &cluster, &node, next_flag).0,
+            [0o600, wanted, wanted]
+        );
     }
 }
 
@@ -285,5 +292,28 @@ fn a_mode_that_cannot_be_synced_is_not_stored_as_applied() {
     assert!(!output.status.success() && log.contains("can't apply --mode: site: "), "{log}");
     // A power failure takes the change back.
     assert!(Command::new("chmod").arg("644").arg(site).status().unwrap().success());
-    assert_eq!(sync_with_chmod(GOSSIPERD, &cluster, &node, "--mode=640").0, [0o640; 3]);
+    assert_eq!(sync_with_chmod(GOSSIPERD, &cluster, &node, "--mode=640").0, [0o600, 0o751, 0o640]);
+}
+
+#[test]
+fn a_mode_that_a_killed_agent_has_narrowed_is_synced_by_the_next_start() {
+    if !can_trace() {
+        return;
+    }
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    sync_with_chmod(GOSSIPERD, &cluster, &node, "--mode=644");
+    forget_flag(&cluster);
+    let site = folder_of(&cluster).join("site");
+    let start = |fault: &str| {
+        let mut agent = strace(&cluster, &["--trace=fsync", fault, "-P", site.to_str().unwrap()]);
+        agent.args(["sync", "t", &cluster.path("web"), "--once", "--mode=640", "--timeout=2m"]);
+        let output = agent.args(["--url", &node.api.url()]).output().unwrap();
+        assert!(!output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    start("--inject=fsync:signal=KILL");
+    assert_eq!(mode_of(&cluster, "site"), 0o640);
+    let log = start("--inject=fsync:error=EIO");
+    assert!(log.contains("can't apply --mode: site: "), "{log}");
 }

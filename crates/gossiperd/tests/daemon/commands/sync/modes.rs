@@ -34,15 +34,24 @@ pub(super) fn sync_with_chmod(
     (KEYS.map(|key| mode_of(cluster, key)), stderr(&output).into())
 }
 
+/// Releases up to 0.12.0 drop the stored flag.
+pub(super) fn forget_flag(cluster: &Cluster) {
+    let path = cluster.path("web/.gossiper-sync/state");
+    let mut state: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    state.as_object_mut().unwrap().remove("modes");
+    fs::write(path, state.to_string()).unwrap();
+}
+
 #[test]
-fn a_start_undoes_the_chmod_of_a_reload_only_if_the_flag_has_changed() {
+fn a_start_keeps_the_chmod_of_a_reload_and_a_changed_flag_only_narrows_it() {
     let cluster = Cluster::new();
     let node = cluster.node_in_memory("a", &[]);
     let sync = |flag| sync_with_chmod(GOSSIPERD, &cluster, &node, flag);
     assert_eq!(sync("--mode=644").0, [0o600, 0o755, 0o644]);
     assert_eq!(sync("--mode=644"), ([0o600, 0o755, 0o644], String::new()));
     let log = "--mode has changed the permissions of 2 files\n";
-    assert_eq!(sync("--mode=600"), ([0o600; 3], log.into()));
+    assert_eq!(sync("--mode=640"), ([0o600, 0o751, 0o640], log.into()));
+    assert_eq!(sync("--mode=664").0, [0o600, 0o751, 0o664]);
 }
 
 #[test]
@@ -51,15 +60,10 @@ fn an_agent_that_does_not_know_the_last_flag_only_removes_read_and_write_permiss
     let node = cluster.node_in_memory("a", &[]);
     let sync = |flag| sync_with_chmod(GOSSIPERD, &cluster, &node, flag).0;
     sync("--mode=644");
-    // Releases up to 0.12.0 drop the field.
-    let path = cluster.path("web/.gossiper-sync/state");
-    let mut state: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-    state.as_object_mut().unwrap().remove("modes");
-    fs::write(path, state.to_string()).unwrap();
+    forget_flag(&cluster);
     for _ in 0..2 {
         assert_eq!(sync("--mode=660"), [0o600, 0o751, 0o640]);
     }
-    assert_eq!(sync("--mode=664"), [0o664; 3]);
 }
 
 #[test]
