@@ -31,6 +31,7 @@ use gossiperd_client::note;
 use gossiperd_client::remote::{NodeState, Remote, Status};
 use gossiperd_process::output::print;
 
+use self::advice::MissedReach;
 pub(crate) use self::change::{is_condition_false, remove, set};
 pub(crate) use self::history::{history, restore};
 pub(crate) use self::members::{forget, leave, members};
@@ -77,7 +78,9 @@ fn check_reach(reach: ReachArgs, answer: impl Into<Batch>) -> Result<(), Failure
     let at = at.unwrap_or_default();
     if let Some(wanted) = reach.nodes.filter(|&wanted| at.len() < wanted) {
         let at = at.join(", ");
-        return Err(format!("stored, but not on {wanted} nodes yet, only on {at}").into());
+        return Err(
+            MissedReach(format!("stored, but not on {wanted} nodes yet, only on {at}")).into()
+        );
     }
     if let Some(wanted) = reach.zones.filter(|wanted| zones.len() < wanted.get()) {
         let found = if zones.is_empty() {
@@ -85,7 +88,9 @@ fn check_reach(reach: ReachArgs, answer: impl Into<Batch>) -> Result<(), Failure
         } else {
             format!("in {}", zones.join(", "))
         };
-        return Err(format!("stored, but not in {wanted} zones yet, only {found}").into());
+        return Err(
+            MissedReach(format!("stored, but not in {wanted} zones yet, only {found}")).into()
+        );
     }
     Ok(())
 }

@@ -6,10 +6,12 @@
 //! | --- | --- | --- |
 //! | `restore` | bring back the value that the first run has replaced | the id |
 //! | `rollback` | choose another revision | `--to` |
+//! | `upload`, `import` | release the changes that an agent has rejected meanwhile | `--no-repeat` |
 //! | `publish` | publish the messages again | `--idempotency-key` |
 //! | a conditional `set` or `remove` | find its condition false | `--idempotency-key` |
 
-use std::env;
+use std::error::Error;
+use std::{env, fmt};
 
 use gossiperd_client::remote::{add_advice, is_in_doubt, without_credentials};
 use gossiperd_process::output;
@@ -68,6 +70,28 @@ pub(super) fn repeat_with_key(key: &str, command: Option<String>) -> String {
     }
 }
 
+/// A write is stored, but too few nodes or zones have it.
+#[derive(Debug)]
+pub(super) struct MissedReach(pub(super) String);
+
+impl fmt::Display for MissedReach {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl Error for MissedReach {}
+
+/// The advice on how to repeat a command, and after a [`MissedReach`] also when to do that.
+pub(super) fn for_error(error: &Failure, advice: &str) -> String {
+    match error.is::<MissedReach>() {
+        true => format!(
+            "The stored changes are in effect. Wait until enough nodes are up before you repeat the command\n{advice}"
+        ),
+        false => advice.into(),
+    }
+}
+
 /// How to repeat a write. There is no such advice if the same command line is safe to repeat.
 pub(super) struct Repeat(pub(super) Option<String>);
 
@@ -80,7 +104,10 @@ impl Repeat {
     /// For an error after the write is stored. A closed stdout still ends the command in silence.
     pub(super) fn after_write(&self, error: Failure) -> Failure {
         match &self.0 {
-            Some(advice) if !output::is_closed(&error) => add_advice(error, advice),
+            Some(advice) if !output::is_closed(&error) => {
+                let advice = for_error(&error, advice);
+                add_advice(error, &advice)
+            }
             _ => error,
         }
     }

@@ -3,6 +3,7 @@
 mod lines;
 pub(super) mod repeats;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use gossiperd_client::view::{Entry, Options, Update, View};
 use gossiperd_client::{agents, note};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use self::lines::Lines;
+use self::lines::{Lines, Subject};
 use crate::Failure;
 use crate::cli::{Client, WaitApplied};
 
@@ -59,11 +60,23 @@ pub(super) async fn wait(waiter: Option<Waiter>, changes: Vec<Written>) -> Resul
     Ok(())
 }
 
+/// Like [`wait`], for the values of a revision that the topic has had before the command. A report is only sure to have the
+/// newest changes, so in a large topic, those stand for the revision.
+pub(super) async fn wait_for_revision(
+    waiter: Option<Waiter>,
+    mut values: Vec<Written>,
+) -> Result<(), Failure> {
+    values.sort_by_key(|value| Reverse(value.stamp.version));
+    values.truncate(CHANGES_MAX);
+    wait(waiter.map(|waiter| Waiter { subject: Subject::Revision, ..waiter }), values).await
+}
+
 /// Follows the reports. Open it before the write: a token that can't read them then changes nothing.
 pub(super) struct Waiter {
     reports: View,
     node: Remote,
     topic: String,
+    subject: Subject,
     patience: Option<Duration>,
     opened: Instant,
     /// The mistakes in the order of the stages that stderr has got.
@@ -102,6 +115,7 @@ impl Waiter {
             reports,
             node,
             topic,
+            subject: Subject::Change,
             patience,
             opened,
             mistakes,
@@ -140,7 +154,7 @@ impl Waiter {
         if !self.reports.is_current() {
             note("the node isn't current, so there may be agents that it doesn't know");
         }
-        lines::conclude(&progress, &self.topic, running.unwrap_or_default())
+        lines::conclude(&progress, self.subject, &self.topic, running.unwrap_or_default())
     }
 
     async fn follow(

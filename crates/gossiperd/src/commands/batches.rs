@@ -25,6 +25,7 @@ use tokio::time::Instant;
 
 use self::queue::{Part, Queue, line};
 pub(super) use self::reach::Earlier;
+use super::advice::{self, MissedReach};
 use super::applied::Written;
 use super::check_reach;
 use super::progress::{Progress, if_interrupted};
@@ -120,6 +121,7 @@ impl<'a> Job<'a> {
                 }
             }
             if let Err(error) = outcome {
+                let advice = advice::for_error(&error, advice);
                 let error = if run.is_in_doubt { add_doubt(error) } else { error };
                 let extent = extent(run.done());
                 return Err(explain(&error, |reason| {
@@ -230,8 +232,9 @@ impl<'a> Run<'a> {
         let error = match self.post(count, body).await {
             Ok(answer) => {
                 let ids = answer.ids.clone();
-                check_reach(self.job.reach, answer)
-                    .map_err(|error| format!("the next {count} changes are {error}"))?;
+                check_reach(self.job.reach, answer).map_err(|error| {
+                    MissedReach(format!("the next {count} changes are {error}"))
+                })?;
                 for (write, id) in self.queue.on_batch_stored(count).into_iter().zip(ids) {
                     self.written.push(written(write.key, write.value.is_none(), id));
                 }
@@ -304,12 +307,17 @@ impl<'a> Run<'a> {
                     self.skipped += 1;
                 }
                 Err(error) => {
-                    failure.get_or_insert_with(|| format!("the key {key:?}: {}", reason(&error)));
+                    failure.get_or_insert((key, error));
                 }
             }
         }
-        if let Some(failure) = failure {
-            return Err(failure.into());
+        if let Some((key, error)) = failure {
+            let text = format!("the key {key:?}: {}", reason(&error));
+            return Err(if error.is::<MissedReach>() {
+                MissedReach(text).into()
+            } else {
+                text.into()
+            });
         }
         if self.skipped == skipped_before {
             self.can_reach = true;

@@ -110,6 +110,9 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     let before = HashMap::from_iter(present.iter().map(|(key, it)| (&**key, it)));
     values.iter().chain(&removals).try_for_each(|step| print(describe(step, &before, true)))?;
 
+    if target == overview.revision {
+        return confirm_present(&node, &args, &target).await;
+    }
     let way =
         format!("{topic:?} from the revision {} to {}", overview.revision.short(), target.short());
     if args.dry_run {
@@ -121,12 +124,8 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     }
     if_interrupted("interrupted before anything was changed");
     let waiter = Waiter::open(&args.wait, &args.client, topic).await?;
-    // The topic has the revision already, as after a run whose wait has failed. The agents must still apply it.
-    let is_repeated = target == overview.revision;
-    let awaited_count = if is_repeated { present.len() } else { values.len() + removals.len() };
-    applied::check_count(waiter.as_ref(), awaited_count)?;
-    let Present { conditions, mut changes, values: unchanged, .. } =
-        read(&node, topic, &overview.revision).await?;
+    applied::check_count(waiter.as_ref(), values.len() + removals.len())?;
+    let Present { conditions, mut changes, .. } = read(&node, topic, &overview.revision).await?;
     // Half a rollback is no revision, and from there, the newest good one is the one that is being undone.
     let finish = command_for(&args, &target, args.reach);
     let writes =
@@ -148,11 +147,35 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     drop(progress);
     warn_if_isolated(&node);
     note(&format!("returned {way}"));
-    let (awaited, repeat) = (
-        if is_repeated { unchanged } else { written },
-        Repeat(args.to.is_none().then_some(repeat)),
-    );
-    applied::wait(waiter, awaited).await.map_err(|error| repeat.after_write(error))
+    let repeat = Repeat(args.to.is_none().then_some(repeat));
+    applied::wait(waiter, written).await.map_err(|error| repeat.after_write(error))
+}
+
+/// The topic has the revision already, as after a run whose wait has failed. The nodes and the agents must still get it.
+async fn confirm_present(
+    node: &Remote,
+    args: &RollbackArgs,
+    revision: &SetId,
+) -> Result<(), Failure> {
+    let topic = &*args.topic;
+    note(&format!(
+        "{topic:?} has the revision {} already, so there is nothing to write",
+        revision.short()
+    ));
+    if args.dry_run {
+        return Ok(());
+    }
+    if_interrupted("interrupted before anything was changed");
+    let waiter = Waiter::open(&args.wait, &args.client, topic).await?;
+    let Present { mut changes, values, .. } = read(node, topic, revision).await?;
+    let advice = format!("To finish: {}", command_for(args, revision, args.reach));
+    let progress = Progress::new();
+    let job = Job::new(node, topic, args.reach, &progress, &advice);
+    job.list_removals(&mut changes, "", |key| key != OVERRIDE_KEY).await?;
+    job.verify(&changes).await?;
+    drop(progress);
+    warn_if_isolated(node);
+    applied::wait_for_revision(waiter, values).await
 }
 
 /// The command that returns to this revision, whatever the topic has by then.

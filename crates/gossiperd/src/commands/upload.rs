@@ -71,7 +71,8 @@ pub(crate) async fn upload(args: UploadArgs) -> Result<(), Failure> {
         wait,
         client,
     };
-    import_keys(args, entries.into_iter().collect(), None, is_spared, check_present).await
+    import_keys(args, Some(&folder), entries.into_iter().collect(), None, is_spared, check_present)
+        .await
 }
 
 fn is_hidden(name: &str) -> bool {

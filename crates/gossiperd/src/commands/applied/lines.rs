@@ -83,8 +83,21 @@ impl Lines {
     }
 }
 
+/// What a command waits for.
+#[derive(Clone, Copy)]
+pub(super) enum Subject {
+    Change,
+    /// The topic's present revision. The command has written nothing, so it has nothing to undo.
+    Revision,
+}
+
 /// Fails unless the change has succeeded, and then says whether it can still spread.
-pub(super) fn conclude(progress: &Progress, topic: &str, running: Running) -> Result<(), Failure> {
+pub(super) fn conclude(
+    progress: &Progress,
+    subject: Subject,
+    topic: &str,
+    running: Running,
+) -> Result<(), Failure> {
     let mut fates = progress.fates();
     fates.retain(|it| it.2.counts());
     let reason = if fates.is_empty() {
@@ -99,17 +112,19 @@ pub(super) fn conclude(progress: &Progress, topic: &str, running: Running) -> Re
     } else {
         return Ok(());
     };
+    let (noun, stored, limit) = match subject {
+        Subject::Change => ("change", "is stored", " until you undo it"),
+        Subject::Revision => ("revision", "was stored earlier", ""),
+    };
     let outlook = match progress.outlook() {
-        Outlook::Stopped => "The change won't spread any further by itself",
+        Outlook::Stopped => format!("The {noun} won't spread any further by itself"),
         Outlook::Replaced => {
-            "A later change has replaced some of its keys, and any others can still spread with that change"
+            "A later change has replaced some of its keys, and any others can still spread with that change".into()
         }
-        Outlook::Unconfirmed | Outlook::MaySpread => {
-            "The change can still spread until you undo it"
-        }
+        Outlook::Unconfirmed | Outlook::MaySpread => format!("The {noun} can still spread{limit}"),
     };
     let command = command("rollout", &[topic], &[]);
-    Err(format!("the change is stored, but {reason}\n{outlook}; see `{command}`").into())
+    Err(format!("the {noun} {stored}, but {reason}\n{outlook}; see `{command}`").into())
 }
 
 fn count(fates: &Fates<'_>, topic: &str) -> String {

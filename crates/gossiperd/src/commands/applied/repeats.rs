@@ -1,6 +1,7 @@
 //! Repeats the held changes of an import, or with `--no-repeat`, tells a person how to.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use gossiperd_api::rollout::report::Stamp;
 use gossiperd_api::rollout::{Holds, command};
@@ -11,8 +12,8 @@ use gossiperd_client::revisions::fetch_overview;
 use gossiperd_client::{agents, note};
 
 use super::Written;
-use crate::cli::ImportArgs;
-use crate::commands::advice::connection_flags;
+use crate::cli::{ImportArgs, ReachArgs};
+use crate::commands::advice::{connection_flags, flag, write_flags};
 use crate::commands::format::Format;
 
 /// Advice has at most this many commands.
@@ -21,15 +22,61 @@ const COMMANDS_MAX: usize = 10;
 /// Keys, each with an agent that has rejected its change, or has died with it.
 type Held = BTreeMap<String, String>;
 
-/// There are none unless the token may read the reports.
-pub(in crate::commands) async fn fetch_holds(node: &Remote, topic: &str) -> Holds {
+/// Returns `None` if no agent has reported, or if the token may not read the reports.
+pub(in crate::commands) async fn fetch_holds(node: &Remote, topic: &str) -> Option<Holds> {
     let reports = agents::reports(node, topic).await.unwrap_or_default();
     let departures = agents::departures(node, topic, None).await.unwrap_or_default();
+    if reports.is_empty() && departures.is_empty() {
+        return None;
+    }
     let overview = match Holds::need_overview(&reports, &departures) {
         true => fetch_overview(node, topic).await.ok(),
         false => None,
     };
-    Holds::new(reports, departures, overview.as_ref())
+    Some(Holds::new(reports, departures, overview.as_ref()))
+}
+
+/// The user's command with `--no-repeat`. Without that flag, another run would release the changes that an agent has rejected
+/// in the meantime.
+pub(in crate::commands) struct SafeRun<'a> {
+    pub(in crate::commands) args: &'a ImportArgs,
+    /// The folder of an `upload`.
+    pub(in crate::commands) folder: Option<&'a Path>,
+}
+
+impl SafeRun<'_> {
+    pub(in crate::commands) fn command(&self, reach: ReachArgs) -> String {
+        let ImportArgs { topic, file, base, diff, prune, prefix, wait, client, .. } = self.args;
+        let mut flags = vec!["--no-repeat".to_owned()];
+        flags.extend(base.iter().flat_map(|path| flag("--base", &path.to_string_lossy())));
+        flags.extend(diff.then(|| "--diff".into()));
+        flags.extend(prune.then(|| "--prune".into()));
+        if !prefix.is_empty() {
+            flags.extend(flag("--prefix", prefix));
+        }
+        flags.extend([wait.flags(), write_flags(reach, client)].concat());
+        let path = self.folder.or(file.as_deref()).map(Path::to_string_lossy);
+        let arguments = Vec::from_iter([&**topic].into_iter().chain(path.as_deref()));
+        command(if self.folder.is_some() { "upload" } else { "import" }, &arguments, &flags)
+    }
+
+    /// `may_lack_repeats` says that this run was to repeat held changes, and may have stopped before that.
+    pub(in crate::commands) fn advice(&self, may_lack_repeats: bool) -> String {
+        let ImportArgs { file, base, reach, .. } = self.args;
+        let file = self.folder.or(file.as_deref()).unwrap_or("-".as_ref());
+        let reads_stdin = file == "-" || base.as_deref().is_some_and(|base| base == "-");
+        let input = if reads_stdin { ", give this command the same input" } else { "" };
+        let caveat = match may_lack_repeats {
+            true => {
+                " A run with --no-repeat only names the held changes that this run hasn't repeated yet."
+            }
+            false => "",
+        };
+        format!(
+            "Another run would also release the changes that an agent has rejected by then.{caveat} To finish safely{input}:\n  {}",
+            self.command(*reach)
+        )
+    }
 }
 
 /// The changes that have removed these keys. An agent reports a removal under the stamp of that change.

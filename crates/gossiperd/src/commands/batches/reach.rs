@@ -20,6 +20,7 @@ use super::Job;
 use super::queue::PART_BYTES_MAX;
 use crate::Failure;
 use crate::cli::ReachArgs;
+use crate::commands::advice::{self, MissedReach};
 use crate::commands::applied::Written;
 use crate::commands::{REACH_TIME, check_reach};
 
@@ -96,7 +97,7 @@ impl Job<'_> {
     }
 
     fn unverified(&self, error: &Failure) -> Failure {
-        let Self { place, advice, .. } = self;
+        let (place, advice) = (&self.place, advice::for_error(error, self.advice));
         format!("stopped at the keys in {place} that needed no write: {error}\n{advice}").into()
     }
 
@@ -136,12 +137,12 @@ impl Job<'_> {
         Ok(())
     }
 
-    fn check_verified(&self, mut answer: Batch) -> Result<(), String> {
+    fn check_verified(&self, mut answer: Batch) -> Result<(), Failure> {
         let key = answer.missed_key.take().unwrap_or_default();
         let is_unknown = answer.at.as_ref().is_none_or(Vec::is_empty);
         check_reach(self.reach, answer).map_err(|error| match is_unknown {
-            true => format!("no node has confirmed the change of {key:?}"),
-            false => format!("the change of {key:?} is {error}"),
+            true => format!("no node has confirmed the change of {key:?}").into(),
+            false => MissedReach(format!("the change of {key:?} is {error}")).into(),
         })
     }
 
@@ -150,7 +151,9 @@ impl Job<'_> {
         let are_up = self.are_members_up().await?;
         let fact = format!("{} is too old to tell which nodes have", self.node.origin());
         if !are_up {
-            return Err(format!("{fact} them, and too few nodes or zones are up").into());
+            return Err(
+                MissedReach(format!("{fact} them, and too few nodes or zones are up")).into()
+            );
         }
         self.progress.note(&format!(
             "warning: {fact} the keys that needed no write, so the command has only checked that enough members are up"

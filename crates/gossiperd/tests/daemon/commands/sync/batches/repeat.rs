@@ -5,6 +5,8 @@ use super::*;
 /// It needs every kind of quoting, and begins like a flag.
 const ODD: &str = "-it's \"$HOME\" `a` \\ ! *\n\t\r\u{1b}ä\u{202e}";
 
+const AWAIT_NODES: &str = "The stored changes are in effect. Wait until enough nodes are up";
+
 /// A proxy that loses the answer to the first write.
 fn loses_one_answer(node: &Node) -> String {
     let writes = AtomicUsize::new(0);
@@ -70,7 +72,9 @@ fn a_restore_that_misses_its_reach_or_its_agents_is_repeated_with_the_same_wait(
     for flag in ["--reach=2", "--wait-applied=1ms"] {
         let good = ok("set t a good", &node.api.url(), "").0;
         set(&node, "a", "bad");
-        let command = advised_by(&["restore", "t", "a", flag, "--url", &node.api.url()], "");
+        let error = error_of(&["restore", "t", "a", flag, "--url", &node.api.url()]);
+        assert_eq!(error.contains(AWAIT_NODES), flag == "--reach=2", "{error}");
+        let command = advised_in(&error);
         assert!(command.contains(good.trim()) && command.contains(flag), "{command}");
         assert_eq!(value(&node, "a"), "good");
     }
@@ -105,11 +109,60 @@ fn a_rollback_whose_wait_has_failed_is_repeated_with_its_revision_and_waits_agai
     let flags = ["--yes", "--wait-applied=1ms", "--url", &node.api.url()];
     let command = advised_by(&[&["rollback", "t"], &flags[..]].concat(), "");
     let output = shell(&command, "");
-    assert!(!output.status.success() && stderr(&output).contains("returned"), "{output:?}");
+    let error = stderr(&output);
+    assert!(!output.status.success() && error.contains("there is nothing to write"), "{error}");
+    assert!(error.contains("the revision was stored earlier, but"), "{error}");
+    assert!(!error.contains("returned") && !error.contains("undo"), "{error}");
     let _agent = Agent::new(&cluster, "web", &[&node], &[]);
     wait_for_agents(&node, "t", 1);
     paste_twice(&command.replace("=1ms", "=2m"), "");
     assert_eq!(value(&node, "a"), "good");
+}
+
+#[test]
+fn a_rollback_to_the_present_revision_waits_however_many_files_there_are() {
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    let lines = (1..=25_000).map(|key| format!("{{\"key\":\"{key}\",\"payload\":\"\"}}\n"));
+    ok("import t", &node.api.url(), &String::from_iter(lines));
+    set(&node, "0", "newest");
+    let rollback = format!("rollback t --yes --to {} --wait-applied=1ms", prove(&node));
+    let output = attempt(&rollback, &node.api.url(), "");
+    assert!(stderr(&output).contains("stored earlier, but \"t\" has no agent"), "{output:?}");
+}
+
+#[test]
+fn an_upload_or_an_import_is_finished_without_releasing_a_rejected_change() {
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    let (url, folder) = (node.api.url(), cluster.path("source"));
+    fs::create_dir(&folder).unwrap();
+    cluster.write("source/a", "bad");
+    let _agent = Agent::new(&cluster, "web", &[&node], &["--check=! grep -r bad web/d"]);
+    wait_for_agents(&node, "t", 1);
+    let line = r#"{"key":"d/a","payload":"bad"}"#;
+    // The upload writes a new value, and the import is meant to repeat it.
+    for (start, repeats) in [(&["upload", "t", &folder][..], false), (&["import", "t"], true)] {
+        let flags = ["--prefix=d/", "--prune", "--reach=2", WAIT, "--url", &url];
+        let output = run(&[start, &flags].concat(), if repeats { line } else { "" });
+        let error = stderr(&output);
+        assert!(error.contains(AWAIT_NODES) && !error.contains("It is safe"), "{error}");
+        assert_eq!(error.contains("that this run hasn't repeated yet"), repeats, "{error}");
+        assert_eq!(error.contains("the same input"), repeats, "{error}");
+        let (command, stored) = (advised_in(error), ids(&node));
+        assert!(command.contains("--no-repeat --prune --prefix d/"), "{command}");
+        let too_early = shell(&command, line);
+        assert!(stderr(&too_early).contains(AWAIT_NODES), "{too_early:?}");
+        // The first run waits for the rejection, and the second one begins after it.
+        for _ in 0..2 {
+            let output = shell(&command.replace("--reach=2", "--reach=1"), line);
+            assert!(stderr(&output).contains("not repeating d/a"), "{output:?}");
+        }
+        assert_eq!(ids(&node), stored);
+    }
+    let error = error_of(&["upload", "t", &folder, "--prefix=d/", WAIT, "--url", &url]);
+    assert!(advised_in(&error).contains("--no-repeat"), "{error}");
+    assert!(error.lines().last().unwrap().ends_with("see `gossiperd rollout t`"), "{error}");
 }
 
 #[test]
