@@ -168,7 +168,9 @@ impl Changes {
             unreachable!("only changes of keys wait");
         };
         let topic = record.topic();
-        let (seen, state) = self.current(cx, topic, key);
+        self.unstored.forget_stored_writes(cx);
+        let stored = cx.log.seen(topic, key, cx.clock.at(cx.now.at));
+        let (seen, state) = self.current(cx, stored, topic, key);
         if let Some(condition) = condition {
             if !condition.holds(state.value) {
                 return refuse(publisher, state);
@@ -181,7 +183,8 @@ impl Changes {
             return refuse(publisher, refusal);
         }
         self.time = Some(time);
-        *version = lowest_winner(cx, &seen).max(*version);
+        // An unstored write can have the version of a stored removal of the topic, and then loses against it.
+        *version = lowest_winner(cx, &seen).max(lowest_winner(cx, &stored)).max(*version);
         // The holder has named the TTL of the renewals that haven't arrived here. Other removals may meet any value.
         *guards_ms = match *guards_ms {
             0 if is_removal => YEAR_MS as u64,
@@ -207,10 +210,9 @@ impl Changes {
     }
 
     /// The state that a key will have when all writes of this node are stored.
-    fn current(&mut self, cx: &Context, topic: &str, key: &str) -> (Seen, Unmet) {
-        self.unstored.forget_stored_writes(cx);
+    fn current(&self, cx: &Context, stored: Seen, topic: &str, key: &str) -> (Seen, Unmet) {
         let now = cx.clock.at(cx.now.at);
-        let (mut seen, mut unstored) = (cx.log.seen(topic, key, now), None);
+        let (mut seen, mut unstored) = (stored, None);
         if let Some(write) = self.unstored.write(topic, key)
             && seen.id.is_none_or(|id| (seen.version, id) < (write.version, write.id))
             && seen.version <= write.version

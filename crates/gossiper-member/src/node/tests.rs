@@ -94,15 +94,22 @@ impl Host {
 
     /// The peer sets the key at once.
     fn overwrite(&mut self) {
-        let version = self.version() as u64;
-        let meaning = Meaning::Value {
+        let id = self.receive(Meaning::Value {
             key: "k".into(),
-            version: Version(version),
+            version: Version(self.version() as u64),
             lifetime_ms: None,
             guards_ms: 0,
             extras: Default::default(),
+        });
+        assert_eq!(self.node.cx.log.seen("t", "k", LogTime(0)).id, Some(id));
+    }
+
+    /// The peer publishes a change or a removal, at the time that its version names.
+    fn receive(&mut self, meaning: Meaning) -> RumorId {
+        let (Meaning::Value { version, .. } | Meaning::Clear { version, .. }) = meaning else {
+            unreachable!("{meaning:?} has no version")
         };
-        let record = Record::new("t", version, b"").with_fields(MEANINGS, &meaning.encode());
+        let record = Record::new("t", version.0, b"").with_fields(MEANINGS, &meaning.encode());
         self.received += 1;
         let id = RumorId { origin: PEER, incarnation: 1, sequence: self.received };
         let rumor =
@@ -110,7 +117,7 @@ impl Host {
         let frame = Frame { incarnation: 1, rumors: vec![rumor], ..Frame::default() };
         let packet = Packet::Frame { frame, records: vec![Some(record)] };
         self.pass(Input::Received { from: PEER, packet });
-        assert_eq!(self.node.cx.log.seen("t", "k", LogTime(0)).id, Some(id));
+        id
     }
 }
 

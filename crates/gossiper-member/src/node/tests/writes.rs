@@ -138,6 +138,19 @@ fn a_condition_sees_a_removal_of_the_topic_that_is_not_stored() {
 }
 
 #[test]
+fn a_write_beats_a_peers_removal_of_the_topic_that_covers_an_unstored_write() {
+    let mut host = Host::new();
+    host.begin(Draft::value("k", None), None);
+    // The disk gets this write only later, so the log shows the removal first.
+    let (earlier, version) = (host.node.submit(host.now.at), Version(host.now.wall().0 as u64));
+    host.receive(Meaning::Clear { upto: Vec::new(), version });
+    let later = host.begin(Draft::value("k", None), None);
+    host.worker.carry_out(vec![earlier], host.now);
+    let later = host.finish(later).unwrap();
+    assert_eq!(host.value(), Some((later, None)));
+}
+
+#[test]
 fn a_retry_finds_a_first_attempt_that_is_held_back_or_not_stored() {
     let mut host = Host::new();
     host.set();
