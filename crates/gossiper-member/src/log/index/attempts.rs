@@ -198,7 +198,15 @@ impl Attempts {
         }
     }
 
-    /// A change of a key has taken effect, or its preview.
+    /// A preview has taken effect. A start ignores a preview that no longer counts, so a new key needs its own entry.
+    pub(crate) fn on_preview(&mut self, write: Write, now: LogTime) {
+        let is_known = |it: &Claim| self.id(it) == write.id && it.block.is_some();
+        let is_new = !self.of(write.attempt.key).any(is_known);
+        self.has_unstored |= is_new && now - write.time.start() <= KEPT_MS;
+        self.on_change(write, now);
+    }
+
+    /// A change of a key has taken effect.
     pub(crate) fn on_change(&mut self, write: Write, now: LogTime) {
         let (claim, _) = self.claim_of(write);
         let time = if claim.block.is_some() { claim.time } else { write.time };

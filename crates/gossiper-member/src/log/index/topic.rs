@@ -256,9 +256,7 @@ impl Topic {
         self.last = self.last.max(shown.position);
         let time = self.date_alone(&shown, times).exact;
         if let Some(write) = shown.write_at(time) {
-            fx.attempts.on_change(write, fx.now);
-            // A start doesn't find the key in a preview that no longer counts.
-            fx.attempts.has_unstored = true;
+            fx.attempts.on_preview(write, fx.now);
         }
         let outcome = Offer::of(&shown, time, times.now, true).map(|offer| self.offer(offer, fx));
         if !outcome.is_some_and(Outcome::decides) {
