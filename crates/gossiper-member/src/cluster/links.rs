@@ -525,6 +525,12 @@ impl Links {
         self.dials.clear();
     }
 
+    /// Whether the node has begun to [close](Self::close) its connections.
+    #[must_use]
+    pub fn is_closing(&self) -> bool {
+        self.is_closing
+    }
+
     /// The names of the connected members that can't read messages in this format.
     #[must_use]
     pub fn outdated(&self, format: u64) -> Vec<String> {

@@ -126,7 +126,8 @@ impl Links {
                 Some(Packet::Identity(identity)) => {
                     let is_kept = self.change(|links, now| {
                         links.on_identity(from, identity, now);
-                        links.connection_to(from).is_some()
+                        // A node that stops must still send its last packets.
+                        links.connection_to(from).is_some() || links.is_closing()
                     });
                     // Its messages may have arrived already.
                     if !is_kept {
