@@ -281,7 +281,9 @@ fn a_rejected_import_fails_again_if_it_is_repeated() {
             lines.ends_with("web  failed: check: bad (it keeps the previous files)\n"),
             "{lines}"
         );
-        assert_eq!((output.status.code(), agent.file("d/a")), (Some(1), None));
+        assert_eq!(output.status.code(), Some(1));
+        // If the keys arrive one by one, the files are in place again during the second check.
+        wait_until("the agent has removed the files", || agent.file("d/a").is_none());
     }
     stdout(&["import", "t", WAIT, &url], file("good"));
     assert_eq!([agent.file("d/a").unwrap(), agent.file("d/b").unwrap()], ["good", "1"]);

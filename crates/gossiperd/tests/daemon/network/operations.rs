@@ -160,7 +160,8 @@ impl Machines {
         self.run(ALL, "systemctl stop gossiperd");
         self.run(ALL, "systemctl start gossiperd");
         are_whole(ALL);
-        self.run(ALL, "! grep 'WARN\\|ERROR' log");
+        // The first node rightly reports the silence of its seeds if the others take long to start.
+        self.run(ALL, "! grep -v 'trying again: no answer$' log | grep 'WARN\\|ERROR'");
     }
 
     /// The backup is from before the secret was rotated, so this takes one with the present secret.

@@ -88,9 +88,15 @@ impl Machines {
     fn write(&self, topic: &str, prefix: &str, values: &Values) {
         let lines = values.iter().map(|(key, value)| json!({ "key": key, "payload": value }));
         let lines = Value::from_iter(lines);
-        let import =
-            format!("gossiperd import {topic} --prefix '{prefix}' --prune --reach 3 <<<'{lines}'");
+        let import = format!("gossiperd import {topic} --prefix '{prefix}' --prune <<<'{lines}'");
         assert!(self.operate(USUAL_PORT, &import));
+        // With `--reach`, the import would rightly fail if a busy machine froze a node until that counts as down.
+        for url in [2, 3].map(|number| format!("https://{}", api(number).0)) {
+            let export = format!("gossiperd export {topic}");
+            let compare =
+                format!("here=$({export}) && [ \"$here\" = \"$({export} --url {url})\" ]");
+            wait_until(&format!("{url} has the values"), || self.operate(USUAL_PORT, &compare));
+        }
     }
 
     fn output(&self, variables: &str, commands: &str) -> String {

@@ -138,7 +138,10 @@ fn an_id_proves_nothing_about_another_key_or_topic() {
         };
         assert_eq!(verify(200, &format!("t{count}"), &listed), Value::Null);
         assert_eq!(verify(202, "other", &listed), "000");
+        // If the time ends before the node has come to the last key, the answer names an earlier one.
         listed[count - 1]["key"] = "never-set".into();
+        assert!(verify(202, &format!("t{count}"), &listed).is_string());
+        listed.as_array_mut().unwrap().reverse();
         assert_eq!(verify(202, &format!("t{count}"), &listed), "never-set");
     }
 }
