@@ -224,7 +224,7 @@ impl ReorderBuffer {
 
     /// Whether the stream of a message is complete up to it, and no earlier message of its publisher is hidden.
     fn has_passed(&self, last: RumorId) -> bool {
-        let held = self.streams.get(&stream_of(last)).map_or(0, |it| it.held.gap_from(1) - 1);
+        let held = self.streams.get(&stream_of(last)).map_or(0, Stream::held_upto);
         let first = RumorId { incarnation: 0, sequence: 0, ..last };
         held >= last.sequence && self.hidden.range(first..=last).next().is_none()
     }
@@ -267,15 +267,44 @@ impl ReorderBuffer {
             let own = Previous { incarnation: id.1, sequence: stream.settled };
             previous(id).into_iter().chain([own]).map(move |passed| (id.0, passed))
         });
-        let gaps = passed.filter_map(|(origin, Previous { incarnation, sequence })| {
-            let held =
-                self.streams.get(&(origin, incarnation)).map_or(0, |it| it.held.gap_from(1) - 1);
-            (held < sequence).then_some(RumorId { origin, incarnation, sequence: held })
-        });
+        let gaps = passed.filter_map(|(origin, last)| self.gap_before(origin, last, &previous));
         let mut gaps = Vec::from_iter(gaps);
         gaps.sort_unstable();
         gaps.dedup_by_key(|gap| gap.origin);
         gaps
+    }
+
+    /// The last message before those that are missing up to `last`, if any is.
+    ///
+    /// If a whole stream is missing, the gap can begin in an earlier one. For example, a publisher restarts twice, and only
+    /// its third stream arrives.
+    fn gap_before(
+        &self,
+        origin: NodeId,
+        mut last: Previous,
+        previous: impl Fn(StreamId) -> Option<Previous>,
+    ) -> Option<RumorId> {
+        let mut gap = None;
+        loop {
+            let Previous { incarnation, sequence } = last;
+            let held = self.streams.get(&(origin, incarnation)).map_or(0, Stream::held_upto);
+            if held >= sequence {
+                return gap;
+            }
+            gap = Some(RumorId { origin, incarnation, sequence: held });
+            if held > 0 {
+                return gap;
+            }
+            // Without its source, the stream may follow any later message of the last stream that the node knows.
+            let unknown = || {
+                let (id, _) = self.streams.range((origin, 0)..(origin, incarnation)).next_back()?;
+                Some(Previous { incarnation: id.1, sequence: u64::MAX })
+            };
+            match previous((origin, incarnation)).or_else(unknown) {
+                Some(earlier) if earlier.incarnation < incarnation => last = earlier,
+                _ => return gap,
+            }
+        }
     }
 
     /// No message before this offset is hidden. `None` if none is.
@@ -342,6 +371,11 @@ impl ReorderBuffer {
 }
 
 impl Stream {
+    /// The last message before the first one that isn't [held](Self::held).
+    fn held_upto(&self) -> u64 {
+        self.held.gap_from(1) - 1
+    }
+
     /// Steps over everything that is held or skipped, up to the next gap.
     fn settle(&mut self) -> u64 {
         while let gap = self.skipped.gap_from(self.held.gap_from(self.settled.saturating_add(1)))
