@@ -276,7 +276,21 @@ impl Cursor {
             self.log.resolve(selection, read)
         };
         self.view.covered.merge(&covered);
+        self.skip_passed_removals();
         true
+    }
+
+    /// Leaves out the notices ahead if they only concern messages that the subscriber has passed. After a restart, the log
+    /// knows of a removed topic's messages only that they came before the removal.
+    fn skip_passed_removals(&mut self) {
+        let has_notice = |view: &View| self.log.last_notice_of_removed(view, self.after).is_some();
+        if !self.passed.is_empty() && has_notice(&self.view) {
+            let mut view = self.view.clone();
+            view.covered.merge(&self.passed);
+            if !has_notice(&view) {
+                self.view = view;
+            }
+        }
     }
 
     /// Moves past a bookmark. Returns whether the subscriber is further than before, or `None` if the log
@@ -347,7 +361,12 @@ impl Cursor {
                 Look::Removed(upto) => self.truncate(upto),
                 _ if self.history_end.take().is_some() => return Step::Yield(Yield::Live),
                 Look::Closed => return Step::Closed,
-                Look::Nothing(news) => return Step::Wait(news),
+                Look::Nothing(news) => {
+                    if !self.forewarning.is_off {
+                        self.note_progress();
+                    }
+                    return Step::Wait(news);
+                }
             }
         }
     }
@@ -500,8 +519,9 @@ impl Cursor {
         Bookmark { epoch, position, read: Some(read) }
     }
 
-    /// The progress at this log's position, but never beyond an open gap, merged with that from elsewhere.
-    fn reached(&mut self) -> Reached {
+    /// Notes the frontier and the passed losses at the cursor's position. After later removals and losses, the log can no
+    /// longer tell them, so a subscriber that takes its bookmark only then would get its notices again at another node.
+    fn note_progress(&mut self) {
         let position = self.position();
         self.frontier.take_if(|cached| cached.lasts_until < position);
         let cached = self.frontier.get_or_insert_with(|| {
@@ -518,16 +538,23 @@ impl Cursor {
             let lasts = FRONTIER_LASTS.max(frontier.cost);
             Cached { frontier, lasts_until: Position(position.0.saturating_add(lasts)) }
         });
-        let mut frontier = Cow::Borrowed(&cached.frontier);
+        if self.feed.is_none() && cached.frontier.fits_names() {
+            self.losses.at(&self.log, &self.view.selection, position, !self.ready.is_empty());
+        }
+    }
+
+    /// The progress at this log's position, but never beyond an open gap, merged with that from elsewhere.
+    fn reached(&mut self) -> Reached {
+        let position = self.position();
+        self.note_progress();
+        let mut frontier =
+            Cow::Borrowed(&self.frontier.as_ref().expect("it was just noted").frontier);
         for &id in self.short_lived.ids() {
             frontier.to_mut().add(Mark { position: Position::START, id }, false);
         }
         // A sum matches only at a message that the other log has, so a bookmark with sums leaves out the lost ones.
-        if self.feed.is_none() && frontier.fits_names() {
-            let has_next = !self.ready.is_empty();
-            for &id in self.losses.at(&self.log, &self.view.selection, position, has_next).ids() {
-                frontier.to_mut().add_lost(id);
-            }
+        if frontier.fits_names() {
+            self.losses.passed().ids().iter().for_each(|&id| frontier.to_mut().add_lost(id));
         }
         for gap in self.log.lock().losses.gaps.all() {
             if gap.closed_at.is_none_or(|end| position < end) {

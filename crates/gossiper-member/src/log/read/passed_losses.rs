@@ -25,6 +25,11 @@ pub(super) struct PassedLosses {
 }
 
 impl PassedLosses {
+    /// The last result of [`at`](Self::at).
+    pub(super) fn passed(&self) -> &Progress {
+        &self.passed
+    }
+
     /// The ids that count at a position. The position must never go back. `has_next` says that a message follows it at once.
     pub(super) fn at(
         &mut self,

@@ -41,8 +41,27 @@ mod subscribers;
 const NODES: u32 = 3;
 const SUBSCRIBERS: u32 = 4;
 const STEPS: u32 = 250;
-/// In these seeds, an acknowledgement has passed an unread message, or has accepted a stream that its node didn't know.
-const REGRESSIONS: [u64; 6] = [136, 156, 502, 574, 742, 815];
+/// The seeds that have found a rare case.
+const REGRESSIONS: [u64; 13] = [
+    // An acknowledgement must pass no unread message, and must check a stream that its node doesn't know.
+    136,
+    156,
+    502,
+    574,
+    742,
+    815,
+    // A gap begins in an earlier stream than the one that is missing as a whole.
+    17_990_780_000_430,
+    17_990_780_000_497,
+    // A subscriber takes its bookmark only after further losses.
+    17_990_780_000_501,
+    17_990_780_001_676,
+    17_990_780_001_861,
+    // A restart moves a loss behind a subscriber that has read the lost messages.
+    17_990_780_000_956,
+    // Retention ends a notice that names no topic.
+    17_990_780_001_518,
+];
 
 /// The features of one run.
 #[derive(Debug)]

@@ -145,6 +145,7 @@ impl Subscriber {
 
     /// Reads up to `max` items. `has_resumed` says that the log is as it was when the cursor began.
     pub(super) fn read(&mut self, max: usize, has_resumed: bool, place: Place<'_>) {
+        self.excuse_retired(place);
         let is_asleep = self.waiting.take().is_some_and(|mut it| it.lasts());
         let (log, mut count, mut guard) = (place.node.log(), 0, Guard::default());
         while count < max {
@@ -172,6 +173,7 @@ impl Subscriber {
                 assert!(position > self.live_after, "`Live` was early");
                 let at = place.publishers.indexes[&stored.id];
                 assert_eq!(stored.record, place.publishers.all[at].record);
+                println!("it gets message {at} at {position}");
                 self.check_message(at, place);
             }
             Yield::Truncated(upto) => {
@@ -218,6 +220,16 @@ impl Subscriber {
             if is_gone(*fate) || place.publishers.all[at].is_forgotten {
                 self.forgiven.insert(at);
             }
+        }
+    }
+
+    /// A permanent notice that names no topic ends with the retention of the selected topics. The subscriber may have read the
+    /// discarded messages at another node, and then gets no notice at all.
+    fn excuse_retired(&mut self, place: Place<'_>) {
+        if self.has_moved && self.has_lost_any(place) {
+            let unnamed = place.node.blames.iter().filter(|it| *it.1 == Blame::AnyTopic);
+            self.forgiven
+                .extend(unnamed.map(|it| it.0).filter(|&&at| is_gone(place.node.fates[at])));
         }
     }
 
