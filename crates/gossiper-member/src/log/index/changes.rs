@@ -25,7 +25,7 @@ use crate::model::time::LogTime;
 pub(crate) mod fixture;
 
 /// A start computes the end of each TTL again, and can find one this much earlier than the node did before.
-const RESTART_SLACK_MS: i64 = 60_000;
+pub(super) const RESTART_SLACK_MS: i64 = 60_000;
 
 /// A change of a key that has just arrived.
 pub(crate) struct Offer {

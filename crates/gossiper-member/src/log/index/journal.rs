@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use gossiper_core::RumorId;
 
+use super::changes::RESTART_SLACK_MS;
 use super::keys::{EndReason, Keys};
 use crate::model::numbers::{Position, Version};
 use crate::model::time::LogTime;
@@ -54,6 +55,8 @@ impl Event {
 #[derive(Debug)]
 pub(crate) struct Logged {
     pub(crate) time: LogTime,
+    /// See [`Journal::complete_until`].
+    pub(crate) complete_until: LogTime,
     /// The end of the log at that time. A watcher gets the messages up to there first.
     pub(crate) end: Position,
     pub(crate) topic: Arc<str>,
@@ -87,6 +90,8 @@ pub(crate) struct Journal {
     /// The sum of the weights of the entries.
     weight: u64,
     watching: Watching,
+    /// When the log last looked for the ends of TTLs.
+    pub(crate) checked: Option<LogTime>,
 }
 
 impl Journal {
@@ -109,6 +114,13 @@ impl Journal {
 
     pub(crate) fn get(&self, serial: Serial) -> Option<&Logged> {
         self.entries.get(serial.0.checked_sub(self.first.0)? as usize)
+    }
+
+    /// Each key that ends from now on has a tombstone from this time or a later one, even after a restart.
+    ///
+    /// That is usually `now`. But if the node hangs, TTLs end unnoticed, and a start dates their tombstones back.
+    pub(crate) fn complete_until(&self, now: LogTime) -> LogTime {
+        self.checked.map_or(now, |checked| now.min(checked + RESTART_SLACK_MS / 2))
     }
 
     pub(crate) fn record(&mut self, entry: impl FnOnce() -> Logged) {

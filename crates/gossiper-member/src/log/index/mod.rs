@@ -402,10 +402,12 @@ impl Log {
     /// Removes what has expired.
     pub fn expire(&self, retentions: &Retentions) -> Freed {
         let (mut sources, mut index) = (self.sources(), self.lock());
-        if index.expire(retentions, sources.log_time()) {
+        let now = sources.log_time();
+        if index.expire(retentions, now) {
             // Otherwise, a key whose TTL has ended could come back after a start without the time of day.
             sources.clock.note_soon();
         }
+        index.journal.checked = Some(now);
         self.review_budget(&mut index);
         let removed = mem::take(&mut index.messages.removed);
         drop(sources);

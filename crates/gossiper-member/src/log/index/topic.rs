@@ -148,6 +148,7 @@ impl Shown {
 impl Effects<'_> {
     pub(super) fn tell_watchers(&mut self, event: impl FnOnce() -> Event) {
         let (time, end, topic) = (self.now, self.end, self.topic);
+        let complete_until = self.journal.complete_until(time);
         self.journal.record(|| {
             let event = event();
             match &event {
@@ -156,7 +157,7 @@ impl Effects<'_> {
                 Event::Ended(key, _) | Event::Expired(key, _) => self.touched.add(key),
                 Event::Cleared(..) => self.touched = Touched::All,
             }
-            Logged { time, end, topic: topic.clone(), event }
+            Logged { time, complete_until, end, topic: topic.clone(), event }
         });
     }
 }

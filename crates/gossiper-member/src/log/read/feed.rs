@@ -167,7 +167,7 @@ impl Feed {
         let now = log.sources().log_time();
         let guess = guess(&log, &selection, &watch, now);
         let mut index = log.lock();
-        let begin = Mark { position: index.newest, time: now };
+        let begin = Mark { position: index.newest, time: index.journal.complete_until(now) };
         let news = match &selection {
             Selection::Topic(name) => Some(index.topics.news(name)),
             Selection::Patterns(_) => None,
@@ -336,7 +336,8 @@ impl Feed {
             return None;
         }
         self.serial = self.serial.max(index.journal.first());
-        let time = index.journal.get(self.serial).map_or(now, |entry| entry.time);
+        let now = index.journal.complete_until(now);
+        let time = index.journal.get(self.serial).map_or(now, |entry| entry.complete_until);
         if self.ready.is_empty() {
             self.mark = Some(Mark { position: before, time });
         }
@@ -509,7 +510,9 @@ impl Feed {
     }
 
     fn take_change(&mut self, position: Position, stored: Stored) {
-        let Some(Meaning::Value { key, version, lifetime_ms, .. }) = stored.record.meaning() else {
+        let Some(Meaning::Value { key, version, lifetime_ms, extras, .. }) =
+            stored.record.meaning()
+        else {
             return;
         };
         let topic = stored.record.topic();
@@ -525,7 +528,10 @@ impl Feed {
             return;
         }
         self.ready.push_back(if lifetime_ms == Some(0) {
-            let ending = Ending { reason: EndReason::Removed, version, id: Some(stored.id) };
+            // An expired value can lose its payload while the host reads it.
+            let has_expired = extras.expired_ttl_ms.is_some();
+            let reason = if has_expired { EndReason::Expired } else { EndReason::Removed };
+            let ending = Ending { reason, version, id: Some(stored.id) };
             Yield::Ended { topic: topic.into(), key, ending }
         } else {
             Yield::Message(position, stored)

@@ -16,8 +16,16 @@ use crate::model::sleep::Sleep;
 
 const PATTERNS: [&[&str]; 6] = [&["t.b"], &["t.a"], &[">"], &["t.*"], &["t", "t.b"], &["*.b", "a"]];
 
-/// In this seed, retention removes all changes that a stalled watcher hasn't read, and two keys expire in another order.
-const ONLY_EXPIRIES_ARE_LEFT: u64 = 17_990_760_760_333;
+/// The seeds that have found a rare case.
+const REGRESSIONS: [u64; 4] = [
+    // Retention removes all changes that a stalled watcher hasn't read, and two keys expire in another order.
+    17_990_760_760_333,
+    // A value expires and loses its payload while the host reads it.
+    17_990_780_000_170,
+    17_990_780_001_049,
+    // A TTL ends while the node hangs, and the node restarts before the watcher has read that.
+    17_990_780_001_606,
+];
 
 struct Watcher {
     selection: Selection,
@@ -217,7 +225,7 @@ fn play(mut world: World) -> usize {
 
 #[test]
 fn a_watcher_sees_only_states_of_its_node_and_ends_with_the_last_one() {
-    for_each_world((0..5).chain([ONLY_EXPIRIES_ARE_LEFT]), |world| _ = play(world));
+    for_each_world((0..5).chain(REGRESSIONS), |world| _ = play(world));
 }
 
 #[test]
