@@ -14,13 +14,14 @@ use crate::log::{Rank, Summary};
 use crate::model::numbers::{Offset, Version};
 use crate::model::ranges::digests_of;
 
-/// In these seeds, a start changes a topic's age twice, removes an overdue message twice, and must remember the idempotency
+/// In these seeds, a start changes a topic's age twice, removes an overdue message three times, and must remember the idempotency
 /// key of a replaced preview.
-const FOUND: [u64; 5] = [
+const FOUND: [u64; 6] = [
     17_990_760_760_046,
     17_990_760_760_133,
     17_990_760_760_083,
     17_990_760_760_168,
+    17_990_780_001_609,
     17_990_760_760_100,
 ];
 
@@ -158,11 +159,17 @@ fn is_overdue(world: &World, id: RumorId) -> bool {
         }
         _ => None,
     };
-    let is_lasting = change_of(id).is_some() && world.change(id).1.is_none();
-    let has_successor = change_of(id).is_some_and(|(key, rank)| {
-        world.under_way.iter().filter_map(|&it| change_of(it)).any(|it| it.0 == key && it.1 > rank)
+    let may_be_previous = change_of(id).is_some_and(|(key, rank)| {
+        let is_later = |&id: &RumorId| change_of(id).is_some_and(|it| it.0 == key && it.1 > rank);
+        let later = Vec::from_iter(world.published.keys().copied().filter(is_later));
+        let is_lasting = |&&id: &&RumorId| world.change(id).1.is_none();
+        let payloads = later.iter().filter(is_lasting).map(|id| world.published[id].payload());
+        let ends_it = |id: &RumorId| world.change(*id).1 > Some(0) || world.under_way.contains(id);
+        is_lasting(&&id)
+            && !later.iter().any(ends_it)
+            && BTreeSet::from_iter(payloads.map(Vec::<u8>::from)).len() <= 1
     });
-    world.age(id) > world.retention().age && (!is_lasting || has_successor)
+    world.age(id) > world.retention().age && !may_be_previous
 }
 
 /// The answers that a restart must not change, by question.
