@@ -288,8 +288,9 @@ async fn small_frames_do_not_pile_up_whether_or_not_the_route_reads_them() {
     let cluster = Cluster::new();
     certify(&cluster, "tls", "ed25519", 1);
     let node = node(&cluster, &[]);
-    let (url, client) =
-        (format!("https://{}", node.api.0), trusting(&cluster, "tls").build().unwrap());
+    // The uploads block the runtime, so the client wouldn't notice that the node has closed an idle connection.
+    let client = trusting(&cluster, "tls").pool_max_idle_per_host(0).build().unwrap();
+    let url = format!("https://{}", node.api.0);
     let resident = || metric(&client, &url, "process_resident_memory_bytes");
     let before = resident().await;
     // h2 would keep 200 bytes for each of the first frames, and a buffer for each of the others.
