@@ -42,8 +42,9 @@ const READER: &str = "r";
 const ME: NodeId = NodeId(9);
 const FILE_BYTES: u32 = 8 << 10;
 const SEEDS: u64 = 200;
-/// In this seed, the total limit takes an expired value, whose tombstone then exceeds the limit again.
-const REGRESSIONS: [u64; 1] = [1_798_379_791_785_973];
+/// In the first seed, the total limit takes an expired value, whose tombstone then exceeds the limit again. In the second, a
+/// late change must not bring a discarded value back after a crash.
+const REGRESSIONS: [u64; 2] = [1_798_379_791_785_973, 17_990_780_001_762];
 const STEPS_MAX: u32 = 300;
 
 fn wall_ms(time: i64) -> u64 {

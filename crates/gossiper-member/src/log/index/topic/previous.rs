@@ -67,13 +67,20 @@ impl Topic {
     fn restore_previous(&mut self, list: &PreviousValues, fx: &mut Effects<'_>) {
         let (passed, listed) = (Vec::from_iter(self.passed_previous()), &list.replacers);
         let Some((changes, timeline)) = self.changes_mut() else { return };
-        let changed = changed_keys(changes, list.upto, fx.messages);
-        for Previous { value, replacer } in passed {
-            let was_replaced = value.position.max(lasting(replacer, fx.messages)) <= list.upto;
+        let mut changed = decided_after(changes, list.upto, fx.messages);
+        let late = changes.history().all_earlier().filter(|it| it.position > list.upto);
+        let late = Vec::from_iter(late.map(|it| it.key));
+        for Previous { value, .. } in passed {
+            // A change that has come late can be the value's replacer now, although another one had replaced it before.
+            let between = || changes.history().between(value, fx.messages);
+            let was_replaced = value.position <= list.upto
+                && (!changed.contains(&value.key)
+                    || between().iter().any(|it| it.position <= list.upto));
             if was_replaced && !listed.contains_key(&value.position) {
                 changes.release_previous(value.key, timeline, fx);
             }
         }
+        changed.extend(late);
         let previews = changes.previews_after(Position::START);
         let previews = BTreeMap::from_iter(previews.map(|(at, _)| (lasting(at, fx.messages), at)));
         let values = changes.history().all_earlier().filter(|it| listed.contains_key(&it.position));
@@ -93,12 +100,11 @@ impl Topic {
     }
 }
 
-/// The keys that have a change after a position.
-fn changed_keys(changes: &Changes, after: Position, messages: &Messages) -> BTreeSet<KeyHash> {
+/// The keys whose deciding change comes after a position.
+fn decided_after(changes: &Changes, after: Position, messages: &Messages) -> BTreeSet<KeyHash> {
     let is_later = |position| lasting(position, messages) > after;
     let keys = changes.keys().iter().filter(|(_, state)| is_later(state.change().position));
-    let earlier = changes.history().all_earlier().filter(|it| it.position > after);
-    keys.map(|(key, _)| KeyHash::of(key)).chain(earlier.map(|it| it.key)).collect()
+    keys.map(|(key, _)| KeyHash::of(key)).collect()
 }
 
 /// The number by which the next start knows the message at a position.
