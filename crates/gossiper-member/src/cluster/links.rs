@@ -39,8 +39,8 @@ const AT_ONCE: Duration = DIAL_TIMEOUT.saturating_add(IDLE_TIMEOUT);
 /// To how many peers a node passes on what it has heard of another member. That member also tells
 /// everyone itself when it connects to them, so nearly all have heard of it by then.
 const FANOUT: usize = 4;
-/// A node sends a random peer its whole list so long after a change, for those that have missed
-/// something. Then the time doubles, up to the maximum.
+/// A node sends a peer its whole list at most so long after a [change](Links::compare_soon), for those that
+/// have missed something. Then the time doubles, up to the maximum, and the peers are random.
 const COMPARE_MIN: Duration = Duration::from_secs(2);
 const COMPARE_MAX: Duration = Duration::from_secs(600);
 
@@ -113,7 +113,7 @@ pub struct Links {
     is_storing: bool,
     is_closing: bool,
     expires_at: Instant,
-    /// When a random peer gets the whole list, and how long it takes until the next one does.
+    /// When a peer gets the whole list, and how long it takes until the next one does.
     compares_at: Instant,
     compare_after: Duration,
     outputs: Vec<Output>,
@@ -233,13 +233,15 @@ impl Links {
             self.tell_gone(&gone, now);
         }
         if now >= self.compares_at {
+            let is_first = self.compare_after == COMPARE_MIN;
+            let peer = if is_first { self.next_peer() } else { self.random_peers(1).pop() };
             self.compare_after = if self.is_sparse() {
                 COMPARE_MAX
             } else {
                 (self.compare_after * 2).min(COMPARE_MAX)
             };
             self.compares_at = now + self.compare_after;
-            if let Some(to) = self.random_peers(1).pop() {
+            if let Some(to) = peer {
                 self.tell_everything(to, now);
             }
         }
@@ -247,6 +249,21 @@ impl Links {
             self.plan(now);
         }
         self.dial_due(now);
+    }
+
+    /// The list or the peers have changed. In a full mesh, the [next peer](Self::next_peer) soon gets the whole
+    /// list. If that has news for it, it does the same, so no member is left out.
+    fn compare_soon(&mut self, now: Instant) {
+        if !self.is_sparse() {
+            self.compare_after = COMPARE_MIN;
+            self.compares_at = self.compares_at.min(now + COMPARE_MIN);
+        }
+    }
+
+    /// The peer after this node, on a ring in the order of their numbers.
+    fn next_peer(&self) -> Option<NodeId> {
+        let later = self.links.range(self.members.me().number..);
+        later.chain(&self.links).next().map(|(&number, _)| number)
     }
 
     fn random_peers(&mut self, count: usize) -> Vec<NodeId> {
@@ -351,13 +368,14 @@ impl Links {
         self.members.set_connected(number, true, now);
         self.reshape(now);
         self.spread(news, None, now);
+        self.compare_soon(now);
         self.end_dial(&name, key, is_dialer, now);
         let lacks_records = if format >= SPARSE && (self.is_sparse() || sparse.is_some()) {
             // A list lacks zones if an earlier release has stored or forwarded its records.
             sparse != Some(self.members.hash())
                 || format >= ZONES && zones != self.members.zones_hash()
         } else {
-            // A node that knows nearly as many learns the others on its way.
+            // A node that knows nearly as many soon gets the rest from the peer before it on the ring.
             self.members.count() <= SHORT_LIST
                 || known.saturating_mul(10) < self.members.others().count() as u64 * 9
         };
@@ -392,6 +410,7 @@ impl Links {
             }
             self.schedule(key, Duration::ZERO, now);
             self.reshape(now);
+            self.compare_soon(now);
         }
     }
 
@@ -457,7 +476,7 @@ impl Links {
                 .news
                 .extend(news.into_iter().map(|it| (it.name, from.filter(|_| it.number != me))));
         }
-        (self.compare_after, self.compares_at) = (COMPARE_MIN, now + COMPARE_MIN);
+        self.compare_soon(now);
         for to in self.random_peers(FANOUT) {
             self.outputs.push(Output::Tell { to, members: news.clone() });
         }

@@ -442,6 +442,42 @@ fn a_node_that_cannot_store_is_down_until_it_can() {
     assert_eq!(cluster.connected(1), [0, 2]);
 }
 
+/// A member that is gone can't say so itself, and the lengths of the lists needn't show that they differ.
+#[test]
+fn a_node_that_was_cut_off_soon_learns_who_came_and_went() {
+    for (has_come, has_gone) in [(true, false), (false, true), (true, true)] {
+        let mut cluster = Cluster::new();
+        cluster.grow(SHORT_LIST + 4);
+        cluster.nodes[5].set_storing(false, cluster.now);
+        if has_come {
+            cluster.grow(1);
+            cluster.kill(SHORT_LIST + 4);
+        }
+        if has_gone {
+            cluster.remove(7..8);
+        }
+        cluster.run(24 * SOON);
+        cluster.nodes[5].set_storing(true, cluster.now);
+        cluster.run(SOON);
+        let records = |node: usize| Vec::from_iter(cluster.nodes[node].members.records());
+        assert_eq!(records(5), records(0), "came: {has_come}, went: {has_gone}");
+    }
+}
+
+#[test]
+fn the_ring_closes_around_a_member_that_crashes() {
+    let mut cluster = Cluster::new();
+    cluster.grow(5);
+    cluster.run(24 * SOON);
+    cluster.kill(2);
+    for (node, next) in [(0, 1), (1, 3), (3, 4), (4, 0)] {
+        let (node, later) = (&mut cluster.nodes[node], cluster.now + COMPARE_MIN);
+        node.wake_up(later);
+        let list = Output::Tell { to: NodeId(next), members: node.members.dated(later) };
+        assert!(node.outputs().contains(&list), "n{next} gets no list");
+    }
+}
+
 #[test]
 fn a_version_that_needs_a_full_mesh_stays_in_a_large_cluster_but_can_not_join_it() {
     let now = Instant::now();
