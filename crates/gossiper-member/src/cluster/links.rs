@@ -357,7 +357,8 @@ impl Links {
         self.refused.remove(&name);
         if self.links.is_empty() {
             self.forget_failures();
-            if known > MESH_UPTO as u64 && format >= SPARSE {
+            // The peer's count may not include this node yet.
+            if known >= MESH_UPTO as u64 && format >= SPARSE {
                 self.was_sparse = sparse.is_some();
             }
         }

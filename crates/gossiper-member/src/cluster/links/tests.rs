@@ -479,6 +479,22 @@ fn the_ring_closes_around_a_member_that_crashes() {
 }
 
 #[test]
+fn a_member_whose_removal_has_made_a_full_mesh_takes_that_shape_when_it_is_back() {
+    let (mut cluster, last) = (Cluster::new(), MESH_UPTO as u64);
+    for (me, end, was_sparse) in [(0, last, false), (last, last + 1, true)] {
+        let listed = |number| member(&format!("n{number}"), number);
+        let mut node = Links::new(listed(me), 1, (0..end).map(listed).collect(), me, cluster.now);
+        node.resume(&Absences::default(), was_sparse, 0, cluster.now);
+        cluster.nodes.push(node);
+    }
+    assert_eq!([0, 1].map(|node| cluster.nodes[node].is_sparse()), [false, true]);
+    let other = cluster.start("n1", 1, 1, &[]);
+    cluster.connect(other, 0).unwrap();
+    cluster.connect(1, 0).unwrap();
+    assert_eq!([0, 1].map(|node| cluster.nodes[node].is_sparse()), [false, false]);
+}
+
+#[test]
 fn a_version_that_needs_a_full_mesh_stays_in_a_large_cluster_but_can_not_join_it() {
     let now = Instant::now();
     let stored = (2..=100).map(|number| member(&format!("n{number}"), number)).collect();
