@@ -69,6 +69,14 @@ impl Affected {
         matches!(self, Self::Topics(topics) if topics.is_empty())
     }
 
+    fn covers(&self, topic: &str) -> bool {
+        match self {
+            Self::Topics(topics) => topics.contains(topic),
+            Self::Crowd(crowd, topics) => topics.contains(topic) || crowd.may_have(topic),
+            Self::All => true,
+        }
+    }
+
     fn add(&mut self, topic: &str) {
         let (Self::Topics(topics) | Self::Crowd(_, topics)) = self else { return };
         if !topic.starts_with(INTERNAL) && !topics.contains(topic) {
@@ -139,6 +147,8 @@ impl Visible<'_> {
 /// - A publisher's short-lived messages leave it in order, and may overtake its other messages.
 /// - Each notice of messages that never reached the node leaves it, too.
 /// - A notice comes no later than the messages after it.
+/// - A notice also stands for the messages of its topics that still wait before the last gap. They would follow the
+///   notice, so a reader that starts over at the notice would run into that gap unawares.
 #[derive(Clone, Debug)]
 pub struct Tail(Arc<Shared>);
 
@@ -161,6 +171,8 @@ struct Queue {
     since: LogTime,
     lost: Affected,
     lagged: Affected,
+    /// The serial of the first message after the last loss.
+    after_gap: u64,
     is_closed: bool,
 }
 
@@ -177,6 +189,12 @@ impl Queue {
         !(self.waiting.is_empty() && self.lost.is_empty() && self.lagged.is_empty())
     }
 
+    /// Messages are missing after those that wait. Returns the notice, to which the caller adds their topics.
+    fn lose(&mut self) -> &mut Affected {
+        self.after_gap = self.end;
+        &mut self.lost
+    }
+
     /// Whether the reader must learn of a message that was published at this time.
     fn owes(&self, published: LogTime) -> bool {
         published + DRIFT_MS >= self.since
@@ -190,15 +208,15 @@ impl Shared {
 
     fn push(&self, concerned: Option<&Concerned>, messages: &[Visible<'_>], now: LogTime) {
         let mut queue = self.queue();
-        concerned.iter().flat_map(|it| &it.topics).for_each(|topic| queue.lost.add(topic));
-        concerned.iter().flat_map(|it| &it.crowd).for_each(|crowd| queue.lost.add_crowd(crowd));
+        concerned.iter().flat_map(|it| &it.topics).for_each(|topic| queue.lose().add(topic));
+        concerned.iter().flat_map(|it| &it.crowd).for_each(|crowd| queue.lose().add_crowd(crowd));
         for message @ &Visible { record, published, .. } in messages {
             let limit_ms = record.lifetime().map_or(self.max_age, |it| it.min(self.max_age)).ms();
             let received = message.received();
             let ends = received + limit_ms;
             if ends <= now {
                 if queue.owes(published) {
-                    queue.lost.add(record.topic());
+                    queue.lose().add(record.topic());
                 }
                 continue;
             }
@@ -219,7 +237,8 @@ impl Shared {
     /// After this notice, the reader expects no earlier message.
     fn lose_all(&self, now: LogTime) {
         let mut queue = self.queue();
-        (queue.lost, queue.since) = (Affected::All, now);
+        *queue.lose() = Affected::All;
+        queue.since = now;
         drop(queue);
         self.news.notify_waiters();
     }
@@ -237,7 +256,7 @@ impl Tail {
             // The wait begins before the lock is released, so no news gets lost.
             return (Taken::Nothing(self.0.news.clone().notified_owned()), end);
         }
-        let Queue { waiting, lost, mut lagged, .. } =
+        let Queue { waiting, lost, mut lagged, mut after_gap, .. } =
             mem::replace(&mut *queue, Queue { end, since, is_closed, ..Queue::default() });
         drop(queue);
 
@@ -249,8 +268,11 @@ impl Tail {
                 messages.push(Live { record: queued.record, serial, age });
             } else {
                 lagged.add(queued.record.topic());
+                after_gap = after_gap.max(serial + 1);
             }
         }
+        let is_noticed = |topic: &str| lost.covers(topic) || lagged.covers(topic);
+        messages.retain(|it| it.serial >= after_gap || !is_noticed(it.record.topic()));
         (Taken::News(News { lost, lagged, messages }), end)
     }
 

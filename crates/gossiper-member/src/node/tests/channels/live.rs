@@ -283,12 +283,53 @@ fn messages_that_are_skipped_and_later_given_up_cause_one_notice_and_count_once(
     }
 }
 
+#[test]
+fn no_message_from_before_a_gap_follows_the_notice_of_that_gap() {
+    for expected in [
+        &["lagged room", "other", "after"][..],
+        &["lost room", "other", "after"],
+        &["lost *", "after"],
+    ] {
+        let mut cluster = Cluster::new(2);
+        let tail = cluster.tail(1, LIFETIME);
+        cluster.run_for(2 * LIFETIME);
+        cluster.say(1, "room", "before");
+        cluster.say(1, "hall", "other");
+        cluster.run_for(SECOND / 10);
+        let record = cluster.short_lived(1, "room", "gap", SECOND);
+        match expected[0] {
+            // The message expires while it waits for the reader.
+            "lagged room" => cluster.publish_all(1, vec![record]),
+            // It has expired while it waited for its node.
+            "lost room" => {
+                let records = vec![record.at(record.time_ms() - 2_000)];
+                let (received, publisher) = (cluster.now.at - 2 * SECOND, oneshot::channel().0);
+                cluster.pass(1, Input::PublishAll { records, received, publisher });
+            }
+            // Messages never arrive, and nobody knows their topics.
+            _ => {
+                let origin = cluster.number(0);
+                let rumors =
+                    vec![StreamDigest { origin, incarnation: 1, upto: 5, beyond: Vec::new() }];
+                let attribution =
+                    Attribution { streams: [(origin, 1)].into(), ..Attribution::default() };
+                let task = Task::Skip(Box::new(Missed { rumors, attribution }));
+                cluster.hosts[1].node.cx.batch.tasks.push(task);
+                cluster.pass(1, Input::Wakeup);
+            }
+        }
+        cluster.say(1, "room", "after");
+        cluster.run_for(2 * SECOND);
+        assert_eq!(cluster.take(&tail), expected);
+    }
+}
+
 /// The rule: between two notices, a tail has each publisher's short-lived messages in order and without a gap. It
 /// ends with the last one, or with a notice.
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_no_mix_of_faults_leaves_a_gap_without_a_notice() {
-    for_seeds(0..30, |seed| {
+    for_seeds((0..30).chain([17_990_780_000_627, 17_990_780_001_123]), |seed| {
         let (mut random, mut cluster) = (Random(seed), Cluster::new(3));
         let mut draw = |count: u32| (random.bits() % count) as usize;
         // The subscriber's node may have a longer lifetime than the publishers. It learns theirs from any of their messages.
