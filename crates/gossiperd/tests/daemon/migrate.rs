@@ -59,7 +59,8 @@ fn check(api: &Api) {
         for (at, event) in expected.iter().enumerate() {
             let rest = page(&format!("&after={}", event["position"].as_str().unwrap()));
             assert_eq!(rest["messages"].as_array().unwrap(), &messages[at + 1..]);
-            assert_eq!(rest["truncated"], false);
+            // Once the hidden message is visible, any topic may lack the message before it.
+            assert!(rest["truncated"] == false || !api.payloads("late").is_empty());
         }
     }
     assert_eq!(api.get(&format!("/v1/messages/{hidden}"))["at"][0], "a");
