@@ -24,7 +24,7 @@ pub(super) fn sync_with_chmod(
 ) -> ([u32; 3], String) {
     const KEYS: [&str; 3] = ["key", "script", "site"];
     if fs::create_dir(cluster.path("web")).is_ok() {
-        KEYS.iter().for_each(|key| _ = set(node, key, "1"));
+        KEYS.iter().for_each(|key| set(node, key, "1"));
     }
     let mut command = Command::new(program);
     command.args(["sync", "t", "web", "--once", "--timeout=2m", "--url", &node.api.url(), flag]);

@@ -84,7 +84,7 @@ fn a_restore_that_misses_its_reach_or_its_agents_is_repeated_with_the_same_wait(
 fn a_printed_command_has_no_credentials() {
     let cluster = Cluster::new();
     let node = cluster.node_in_memory("a", &[]);
-    ["good", "bad"].iter().for_each(|value| _ = set(&node, "a", value));
+    ["good", "bad"].iter().for_each(|value| set(&node, "a", value));
     let (address, token) = (&node.api.0, cluster.path("token"));
     let urls = format!("http://me:secret,1@{address},http://secret@{address}");
     let flags = ["--wait-applied=1ms", "--url", &urls, "--token-file", &token];
