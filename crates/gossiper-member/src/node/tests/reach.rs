@@ -186,7 +186,10 @@ fn play(random: &mut Random) {
             world.run_for(SECOND);
         }
     }
-    assert_eq!(world.waits.first().map(|wait| wait.id), None, "a member never answers");
+    // A retry that has found its first attempt hidden asks about that message alone, and a removal of the topic can take it.
+    let has_removal = world.changes.iter().any(|it| it.key.is_none());
+    let unanswered = world.waits.iter().find(|wait| wait.is_prompt || !has_removal);
+    assert_eq!(unanswered.map(|wait| wait.id), None, "a member never answers");
 }
 
 #[test]
