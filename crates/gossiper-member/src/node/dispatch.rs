@@ -306,7 +306,10 @@ impl Node {
                     self.answer(from, Packet::Report(report));
                 }
             }
-            Packet::Report(report) => self.surveys.on_report(cx, from, report),
+            Packet::Report(report) => {
+                self.catch_ups.on_report(from, &report);
+                self.surveys.on_report(cx, from, report);
+            }
             Packet::Census { query, census } => {
                 self.answer(from, Packet::Tally { query, tally: self.censuses.tally(&census) });
             }

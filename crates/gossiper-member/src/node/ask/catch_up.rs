@@ -1,4 +1,8 @@
 //! Tells the application when the node has everything that the members had that it can reach.
+//!
+//! A digest doesn't say which request it answers, and one that was already on its way can lack messages that the member had
+//! when the wait began. So the node also asks for a [report](super::survey), which repeats the number of its question, and
+//! passes over digests with fewer messages than the report counts.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -7,10 +11,13 @@ use gossiper_core::{Frame, NodeId, RumorId, StreamDigest};
 use tokio::sync::oneshot;
 
 use super::{ANSWERS_IN, CONNECTS_IN, request_digest};
+use crate::format::packet::Packet;
+use crate::format::survey::{Question, Report};
 use crate::log::write::commit::Publisher;
 use crate::model::ranges::{Ranges, StreamId};
 use crate::node::TICK;
 use crate::node::context::Context;
+use crate::node::peers::Connection;
 
 /// An application that waits.
 #[derive(Debug)]
@@ -28,6 +35,10 @@ pub struct Silent(pub Vec<NodeId>);
 /// One wait. It ends when nothing is missing, or when nothing that is missing has come for [`ANSWERS_IN`].
 struct CatchUp {
     waiter: Waiter,
+    /// The number of its question for reports.
+    query: u64,
+    /// The lowest count that each member has reported. A count falls when a member crashes or retires a stream.
+    counts: BTreeMap<NodeId, u64>,
     /// The messages still missing from those that each member had when it first said so.
     digests: BTreeMap<NodeId, Vec<StreamDigest>>,
     /// Messages that no reachable member has any more.
@@ -39,17 +50,18 @@ struct CatchUp {
 }
 
 impl CatchUp {
-    fn new(waiter: Waiter, now: Instant) -> Self {
-        let (digests, skipped, asked) = Default::default();
-        Self { waiter, digests, skipped, asked, progressed: now }
+    fn new(waiter: Waiter, query: u64, now: Instant) -> Self {
+        let (counts, digests, skipped, asked) = Default::default();
+        Self { waiter, query, counts, digests, skipped, asked, progressed: now }
     }
 
-    fn on_frame(&mut self, from: NodeId, frame: &Frame, now: Instant) {
+    fn on_frame(&mut self, cx: &Context, from: NodeId, frame: &Frame) {
         if let Some(streams) = &frame.streams
             && !self.digests.contains_key(&from)
+            && self.counts.get(&from).map_or(!reports(cx, from), |&it| frame.summary.count >= it)
         {
             self.digests.insert(from, streams.clone());
-            self.progressed = now;
+            self.progressed = cx.now.at;
         }
     }
 
@@ -63,18 +75,30 @@ impl CatchUp {
     }
 }
 
+/// Whether a peer is sure to answer a question for a report. Of an older one, any digest counts.
+fn reports(cx: &Context, peer: NodeId) -> bool {
+    cx.peers.get(peer).is_some_and(|it| it.connection == Connection::Up)
+}
+
 /// The waits of all applications.
 #[derive(Default)]
 pub(in crate::node) struct CatchUps(Vec<CatchUp>);
 
 impl CatchUps {
-    pub(in crate::node) fn begin(&mut self, cx: &Context, waiter: Waiter) {
-        self.0.push(CatchUp::new(waiter, cx.now.at));
+    pub(in crate::node) fn begin(&mut self, cx: &mut Context, waiter: Waiter) {
+        self.0.push(CatchUp::new(waiter, cx.next_query(), cx.now.at));
+    }
+
+    pub(in crate::node) fn on_report(&mut self, from: NodeId, report: &Report) {
+        if let Some(catch_up) = self.0.iter_mut().find(|it| it.query == report.query) {
+            let count = catch_up.counts.entry(from).or_insert(report.count);
+            *count = report.count.min(*count);
+        }
     }
 
     pub(in crate::node) fn on_frame(&mut self, cx: &Context, from: NodeId, frame: &Frame) {
         for catch_up in &mut self.0 {
-            catch_up.on_frame(from, frame, cx.now.at);
+            catch_up.on_frame(cx, from, frame);
         }
     }
 
@@ -124,6 +148,10 @@ impl CatchUps {
                 }
                 if peer.is_up() && catch_up.asked.get(&to).is_none_or(|&at| now - at >= TICK) {
                     catch_up.asked.insert(to, now);
+                    if reports(cx, to) && !catch_up.digests.contains_key(&to) {
+                        let question = Question { query: catch_up.query, ..Question::default() };
+                        cx.send(to, Packet::Survey(question));
+                    }
                     request_digest(cx, to);
                 }
             }
@@ -156,7 +184,7 @@ mod tests {
         };
         for (missing, skipped) in (1..32).flat_map(|one| (1..32).map(move |other| (one, other))) {
             let waiter = Waiter { members: oneshot::channel().0, stored: oneshot::channel().0 };
-            let mut catch_up = CatchUp::new(waiter, Instant::now());
+            let mut catch_up = CatchUp::new(waiter, 1, Instant::now());
             catch_up.on_skipped(&digest(skipped));
             assert_eq!(catch_up.was_skipped(&digest(missing)), missing & !skipped == 0);
         }

@@ -17,7 +17,8 @@ use crate::cluster::links::Event;
 use crate::format::census::{Census, Kind, Tally, Wanted};
 use crate::format::packet::Packet;
 use crate::format::survey::{Question, Report, Via};
-use crate::model::random::Random;
+use crate::model::random::{Random, hash};
+use crate::model::seeds::for_seeds;
 use crate::model::time::Now;
 use crate::node::{Answer, Input, Subscribers, Waiter};
 
@@ -81,6 +82,10 @@ impl World {
         (0..size).for_each(|at| world.configure(at));
         world.heal();
         world.cluster.run_for(3 * SECOND);
+        // Gossip can overtake a push that takes more hops. So until the first disturbance, the tree alone must bring each message.
+        world.cluster.loses = Box::new(
+            |it| matches!(it, Packet::Frame { frame, .. } if frame.number == 0 && !frame.rumors.is_empty()),
+        );
         world
     }
 
@@ -351,7 +356,35 @@ fn play(random: &mut Random) {
 }
 
 #[test]
+fn a_wait_to_catch_up_passes_over_a_digest_that_was_already_on_its_way() {
+    let (mut cluster, delay) = (Cluster::new(2), 10 * STEP);
+    cluster.link = Some(Link { delay, kbit: u64::MAX });
+    cluster.connect(0, 1);
+    cluster.run_for(3 * SECOND);
+    let catch_up = |cluster: &mut Cluster| {
+        let (members, compared) = oneshot::channel();
+        cluster.pass(0, Input::CatchUp(Waiter { members, stored: oneshot::channel().0 }));
+        compared
+    };
+    let _earlier = catch_up(&mut cluster);
+    cluster.run_for(delay * 3 / 2);
+    let id = cluster.post(1, "t", "new");
+    let mut compared = catch_up(&mut cluster);
+    let time = cluster.run_until(|_| !compared.is_empty());
+    assert_eq!(compared.try_recv(), Ok(Ok(vec![cluster.number(1)])));
+    assert!(cluster.ids(0).contains(&id));
+    assert!(time < 3 * delay, "one round trip is enough, but it takes {time:?}");
+}
+
+#[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_the_answers_to_all_questions_agree_with_the_state_of_the_cluster() {
     for_cases(16, play);
+}
+
+#[test]
+#[ignore = "a long simulation, which .ci/slow runs"]
+fn slow_the_answers_agree_when_a_digest_is_stale_or_gossip_races_the_tree() {
+    let seeds = [610, 832, 836, 1129, 1230, 1823, 1932].map(|it| 17_990_780_000_000 + it);
+    for_seeds(seeds, |seed| play(&mut Random(hash(seed, 1))));
 }
