@@ -52,7 +52,7 @@ class Reader:
         self._sending = asyncio.Lock()
         self._next_round: asyncio.Task[None] | None = None
         self._rounds: set[asyncio.Task[None]] = set()
-        """The acknowledgements that `confirm` has begun, and that haven't ended."""
+        """The acknowledgements that `confirm` has started, and that haven't ended."""
         self._callers = 0
         """How many calls of `confirm` are waiting."""
         self._is_closed = False

@@ -1,4 +1,4 @@
-//! What version 0.12 has added.
+//! The items that version 0.12 has added.
 
 use std::fmt::Debug;
 use std::time::Duration;

@@ -545,7 +545,7 @@ impl Links {
         self.dials.clear();
     }
 
-    /// Whether the node has begun to [close](Self::close) its connections.
+    /// Whether the node has started to [close](Self::close) its connections.
     #[must_use]
     pub fn is_closing(&self) -> bool {
         self.is_closing

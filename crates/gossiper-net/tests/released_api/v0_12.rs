@@ -1,4 +1,4 @@
-//! What version 0.12 has added.
+//! The items that version 0.12 has added.
 
 use gossiper_net::*;
 

@@ -57,7 +57,7 @@ impl Change {
 }
 
 impl Modes {
-    /// What another flag does to a file. A file that is still waiting may have this flag or an earlier one.
+    /// The effect of another flag on a file. A file that is still waiting may have this flag or an earlier one.
     fn next_change(&self, key: &str) -> Change {
         match (self.flag, self.waiting.get(key).cloned().unwrap_or(Change::NARROW)) {
             (Some(flag), Change::Replace(mut earlier)) => {

@@ -2,7 +2,7 @@
 //!
 //! A digest doesn't say which request it answers, and one that was already on its way can lack messages that the member had
 //! when the wait began. So the node also asks for a [report](super::survey), which repeats the number of its question, and
-//! passes over digests with fewer messages than the report counts.
+//! skips digests with fewer messages than the report counts.
 
 use std::collections::BTreeMap;
 use std::time::Instant;

@@ -28,7 +28,7 @@ const TOPIC: &str = "flags";
 struct Change {
     key: Option<&'static str>,
     rank: (Version, RumorId),
-    /// What a read can return while this change decides the key.
+    /// The values that a read can return while this change decides the key.
     reads: Vec<Option<String>>,
 }
 

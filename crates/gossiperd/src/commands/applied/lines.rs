@@ -83,7 +83,7 @@ impl Lines {
     }
 }
 
-/// What a command waits for.
+/// The event that a command waits for.
 #[derive(Clone, Copy)]
 pub(super) enum Subject {
     Change,

@@ -1,4 +1,4 @@
-//! What a trial that has found no circling may have done to the nodes. A node is never blamed for that.
+//! The harm that a trial without a finding may have done to the nodes. A node is never blamed for that harm.
 
 use std::ops::Range;
 
@@ -17,7 +17,7 @@ impl Run {
         Some(self.since_start(start)..self.since_start(end))
     }
 
-    /// A trial holds or copies a message.
+    /// A trial delays or duplicates a message.
     pub(super) fn disturb(&mut self) {
         if self.circling.disturbed.is_none() {
             self.circling.was_broken = self.has_broken_node();
@@ -30,7 +30,7 @@ impl Run {
         self.has_dead_thread() || self.misconducts.list().iter().any(Misconduct::is_fatal)
     }
 
-    /// Why a failed run is undecided, if its nodes broke or fell silent only after a trial had begun.
+    /// Why a failed run is undecided, if its nodes broke or fell silent only after a trial had started.
     pub(in crate::blackbox::run) fn trial_excuse(&self, evidence: &Evidence<'_>) -> Option<String> {
         let disturbed = self.circling.disturbed.as_ref()?;
         let has_failed_by_itself = self.circling.was_broken

@@ -306,7 +306,7 @@ fn no_message_from_before_a_gap_follows_the_notice_of_that_gap() {
                 let (received, publisher) = (cluster.now.at - 2 * SECOND, oneshot::channel().0);
                 cluster.pass(1, Input::PublishAll { records, received, publisher });
             }
-            // Messages never arrive, and nobody knows their topics.
+            // Messages never arrive, and no node knows their topics.
             _ => {
                 let origin = cluster.number(0);
                 let rumors =
