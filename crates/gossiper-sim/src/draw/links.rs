@@ -7,7 +7,7 @@ use crate::acts::Does;
 use crate::scenario::{Kind, Link, Scenario};
 
 /// A link that hardly delays anything.
-const FAST_KBIT: u64 = 1_000_000;
+pub(super) const FAST_KBIT: u64 = 1_000_000;
 
 impl Scenario {
     /// Changes a mix of faults. It has its own random numbers, so the other scenarios stay the same.

@@ -3,6 +3,7 @@
 
 mod empty;
 mod links;
+mod loads;
 mod ordinary;
 mod shared;
 mod workloads;
@@ -28,6 +29,10 @@ impl Scenario {
     #[must_use]
     pub fn draw_with(seed: u64, faults: Faults) -> Self {
         let sends_copies = Stream::new(seed, "direct copies").chance(0.5);
+        let has_own_plot = seed.is_multiple_of(1_000) || seed % 1_000 == 125;
+        if let Some(load) = Self::draw_load(seed, sends_copies).filter(|_| !has_own_plot) {
+            return load;
+        }
         let scenario = Self { seed, sends_copies, ..Self::default() };
         let mut draw = Draw { random: Stream::new(seed, "whole nodes"), scenario };
         draw.cluster();
@@ -52,7 +57,7 @@ impl Scenario {
         draw.scenario.publishes.sort_by_key(|publish| publish.at_ms);
         draw.scenario.incidents.sort_by_key(|incident| incident.at_ms);
         let has_rollback = draw.scenario.has_incident(|what| what == What::Rollback);
-        let is_plain_mix = plot > 22 && !seed.is_multiple_of(1_000) && seed % 1_000 != 125;
+        let is_plain_mix = plot > 22 && !has_own_plot;
         if is_plain_mix && !has_rollback && draw.random.chance(0.6) {
             draw.share_topic();
         } else if !is_workload {
