@@ -186,6 +186,11 @@ impl Node {
         if let Some(round_trip) = heard.round_trip {
             self.usual_rtt = Some(Rtt::with(self.usual_rtt, round_trip));
         }
+        if heard.is_back && self.config.only_frames {
+            // The other nodes return to this peer at other moments, and values get lost in between. The probe's digest
+            // came too early for those values.
+            self.link(from).show_at_once();
+        }
         let is_tested = heard.round_trip.is_some() && self.place.crossings.untested.contains(&from);
         // If a frame outside of the link has shown the restart, a root's first frame isn't a move.
         if heard.is_back || heard.has_moved || heard.is_first || is_tested {

@@ -39,6 +39,9 @@ pub(crate) struct Rates {
     /// How many bytes of payload a frame has at most. A neighbor forwards only whole frames, so on narrow
     /// links, long ones keep the nodes behind it idle. Maelstrom counts messages, so there they are long.
     pub(super) frame_bytes: usize,
+    /// Whether every link asks for an acknowledgement that has taken `ack_delay`. Maelstrom counts messages, so there only
+    /// the link to a silent uplink asks.
+    pub(super) asks_early: bool,
 }
 
 impl Rates {
@@ -51,6 +54,7 @@ impl Rates {
             reorder: timeout / 10,
             queueing: timeout / 5,
             frame_bytes: if config.only_frames { 32 << 10 } else { FRAME_BYTES_MAX },
+            asks_early: config.only_frames,
             timeout,
         }
     }

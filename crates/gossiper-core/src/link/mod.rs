@@ -69,6 +69,8 @@ struct Outbound {
     awaited: usize,
     flow: Flow,
     last_number: u64,
+    /// When a frame last asked for an acknowledgement.
+    asked: Instant,
 }
 
 impl Outbound {
@@ -508,6 +510,7 @@ impl Link {
         has_digest: bool,
         size: impl Fn(ValueIx) -> usize,
     ) -> (Frame, Vec<ValueIx>) {
+        let is_silent = self.awaits_answer_too_long(now, &around.rates);
         let Self { out, inbound, .. } = self;
         let (mut values, mut bytes) = (Vec::new(), 0);
         while let Some(&value) = out.owed.first().filter(|_| out.flow.has_room(bytes)) {
@@ -522,11 +525,10 @@ impl Link {
             bytes += size;
         }
         out.flow.has_delayed |= !out.owed.is_empty() && !out.flow.has_room(bytes);
-        // An uplink that falls silent while values keep going to it must be found out soon.
-        let first = out.in_flight.front().map_or(now, |sent| sent.at);
-        let is_silent =
-            self.compares && self.health.heard <= first && now >= first + around.rates.ack_delay;
         let asks = asks || !values.is_empty() && (is_silent || out.flow.wants_answer(bytes));
+        if asks {
+            out.asked = now;
+        }
         if asks || !values.is_empty() {
             out.last_number += 1;
             out.awaited += values.len();
@@ -554,6 +556,18 @@ impl Link {
         // If this frame is lost, the neighbor's own time-out finds the gap.
         inbound.window.report_at = None;
         (frame, values)
+    }
+
+    /// Whether the next frame with values must ask for an acknowledgement. The neighbor delays its acknowledgement while
+    /// frames keep coming, so only a request shows soon that it has fallen silent.
+    fn awaits_answer_too_long(&self, now: Instant, rates: &Rates) -> bool {
+        let Some(first) = self.out.in_flight.front() else { return false };
+        if rates.asks_early {
+            // A frame from the neighbor proves nothing, because it may have crossed the frames in flight.
+            now >= first.at.max(self.out.asked) + rates.ack_delay
+        } else {
+            self.compares && self.health.heard <= first.at && now >= first.at + rates.ack_delay
+        }
     }
 
     /// Stops waiting for the oldest acknowledgements, for about `count` values in total. Returns
