@@ -1,28 +1,28 @@
-//! Direct copies of lone messages, which save the detour through the hub of a small cluster.
+//! Direct copies of small messages, which save the detour through the hub of a small cluster.
 //!
 //! The core [says](gossiper_core::Node::copy_receivers) which messages and peers qualify. This part adds the
 //! rules of a member: the load is light, the message is stored, and the peer understands copies.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 
 use super::context::Context;
 use super::frames::Frames;
-use super::trace::Traces;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
 
-/// The load is light while the node has got at most so many messages within this time, from all publishers
-/// together. A copy is a datagram of its own, whereas the tree's messages share frames and acknowledgements
-/// as the load rises. At two messages of 100 B per second, copies add about a seventh to the traffic.
-const LONE_MESSAGES: usize = 16;
-const LONE_WITHIN: Duration = Duration::from_secs(2);
-
-/// The copies of one publisher may take this many bytes within that time, which is about 250 kbit/s. Otherwise, a
-/// slow member of a mesh of 25 would fill its own link with them.
-const BYTES_MAX: usize = 64 << 10;
+/// A publisher's load is light while the copies of all its messages would take at most this many bytes per second, which is about
+/// 250 kbit/s. Otherwise, a slow member of a mesh of 25 would fill its own link with copies. Beyond that rate, the publisher sends
+/// no copies at all, because a copy behind a gap is useless.
+const BYTES_PER_SECOND: u32 = 32 << 10;
+/// A publisher may spend the bytes of this time at once.
+const BURST: Duration = Duration::from_secs(2);
+/// After an overload, a publisher's copies pause for at most this time.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// A larger message gets no copies, and counts as this size. So one large value doesn't end the copies of the flags after it.
+const COUNTED_MAX: usize = 1 << 10;
 /// The bytes that a copy takes besides its message, in the headers of IP, UDP, and QUIC.
 const HEADER_BYTES: usize = 64;
 
@@ -31,13 +31,13 @@ pub(super) struct Copies {
     is_enabled: bool,
     /// Each message with its place in the core.
     published: Vec<(usize, Record)>,
-    /// When the last messages were copied, and the bytes of their copies.
-    recent: VecDeque<(Instant, usize)>,
+    /// When the budget will have paid for all messages so far.
+    paid_at: Instant,
 }
 
 impl Copies {
-    pub(super) fn new(is_enabled: bool) -> Self {
-        Self { is_enabled, published: Vec::new(), recent: VecDeque::new() }
+    pub(super) fn new(is_enabled: bool, now: Instant) -> Self {
+        Self { is_enabled, published: Vec::new(), paid_at: now }
     }
 
     /// Whether the node should take a copy that has arrived. Behind a gap, the message would only wait in the reorder
@@ -50,18 +50,17 @@ impl Copies {
             && !Frames::overflow(cx, |_| false).is_some_and(|must_wait| must_wait(id))
     }
 
-    /// Call this when the traces have the message.
-    pub(super) fn on_published(
-        &mut self,
-        cx: &Context,
-        traces: &Traces,
-        place: usize,
-        record: Record,
-    ) {
-        if !self.is_enabled || traces.exceed(LONE_MESSAGES, LONE_WITHIN, cx.now.at) {
-            self.published.clear();
-        } else {
+    pub(super) fn on_published(&mut self, cx: &Context, place: usize, record: Record) {
+        let copy_bytes = record.as_bytes().len().min(COUNTED_MAX) + HEADER_BYTES;
+        // The hub gets the message along the tree.
+        let receivers = cx.peers.len().saturating_sub(1);
+        let cost = Duration::from_secs((receivers * copy_bytes) as u64) / BYTES_PER_SECOND;
+        let limit = cx.now.at + BURST;
+        self.paid_at = (self.paid_at.max(cx.now.at) + cost).min(limit + PAUSE_MAX);
+        if self.is_enabled && self.paid_at <= limit {
             self.published.push((place, record));
+        } else {
+            self.published.clear();
         }
     }
 
@@ -70,15 +69,8 @@ impl Copies {
         let mut by_peer = BTreeMap::<NodeId, Vec<_>>::new();
         for (place, record) in self.published.drain(..) {
             let Some(id) = cx.core.rumor_id(place) else { continue };
-            let mut receivers = cx.core.copy_receivers(place);
-            receivers.retain(|&to| cx.peers.takes_shortcuts(to));
-            let bytes = receivers.len() * (record.as_bytes().len() + HEADER_BYTES);
-            self.recent.retain(|&(at, _)| cx.now.at - at < LONE_WITHIN);
-            if self.recent.iter().map(|&(_, bytes)| bytes).sum::<usize>() + bytes > BYTES_MAX {
-                continue;
-            }
-            self.recent.push_back((cx.now.at, bytes));
-            for to in receivers {
+            let receivers = cx.core.copy_receivers(place).into_iter();
+            for to in receivers.filter(|&to| cx.peers.takes_shortcuts(to)) {
                 by_peer.entry(to).or_default().push((id, record.clone()));
             }
         }

@@ -455,7 +455,7 @@ impl Node {
             Arrived { id: None, record: sent.clone(), carrier: Carrier::application(cx.me) };
         self.run_core_with(core::Input::Broadcast(payload), [arrived]);
         let id = self.cx.core.rumor_id(place)?;
-        self.copies.on_published(&self.cx, &self.traces, place, sent);
+        self.copies.on_published(&self.cx, place, sent);
         self.stream.on_published(id);
         self.parting.on_published(id);
         self.values.on_published(&mut self.cx);

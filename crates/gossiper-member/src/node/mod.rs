@@ -176,7 +176,7 @@ impl Node {
             committer,
             ticked: now.at,
             changes: Changes::default(),
-            copies: Copies::new(limits.sends_copies),
+            copies: Copies::new(limits.sends_copies, now.at),
             stream: OwnStream::new(&cx, &past.name, limits.stream_messages, random),
             rollback: Rollback::default(),
             frames: Frames::new(&cx),

@@ -85,13 +85,13 @@ fn an_older_peer_gets_no_copy() {
 }
 
 #[test]
-fn copies_end_under_the_load_of_any_publisher_and_begin_again_after_it() {
+fn copies_end_only_under_the_publishers_own_load_and_begin_again_after_it() {
     for busy in 0..3 {
         let mut cluster = mesh(&[]);
-        (0..50).for_each(|number| cluster.set(busy, "load", &number.to_string()));
+        (0..100).for_each(|_| cluster.set(busy, "load", &"x".repeat(900)));
         let copies = count_copies(&mut cluster);
         cluster.set(1, "flag", "on");
-        assert_eq!(copies.get(), 0, "node {busy} was busy");
+        assert_eq!(copies.replace(0), usize::from(busy != 1), "node {busy} was busy");
         cluster.run_for(Duration::from_secs(3));
         cluster.set(1, "flag", "off");
         assert_eq!(copies.get(), 1);
@@ -102,10 +102,10 @@ fn copies_end_under_the_load_of_any_publisher_and_begin_again_after_it() {
 fn a_large_batch_gets_no_copies() {
     let mut cluster = mesh(&[]);
     let copies = count_copies(&mut cluster);
-    let records = vec![Record::new("t", cluster.now.wall().0 as u64, b"x"); 100];
+    let records = vec![Record::new("t", cluster.now.wall().0 as u64, b"x"); 1_000];
     let (received, publisher) = (cluster.now.at, oneshot::channel().0);
     cluster.pass(1, Input::PublishAll { records, received, publisher });
-    cluster.run_until(|cluster| cluster.history(2, "t").len() == 100);
+    cluster.run_until(|cluster| cluster.history(2, "t").len() == 1_000);
     assert_eq!(copies.get(), 0);
 }
 
