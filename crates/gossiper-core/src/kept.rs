@@ -7,7 +7,7 @@ use core::mem;
 use crate::node::Node;
 use crate::receive::Learned;
 use crate::store::{Delivery, ValueIx, Via};
-use crate::{Frame, NodeId, Outbox, Payload, RumorId, StreamDigest};
+use crate::{Frame, Instant, NodeId, Outbox, Payload, RumorId, StreamDigest};
 
 impl Node {
     /// Whether the node holds this rumor now. It no longer holds a forgotten one.
@@ -52,6 +52,39 @@ impl Node {
         }
         held.iter().for_each(|stream| _ = self.give_up(stream));
         self.schedule.on_restored(self.store.len());
+    }
+
+    /// Broadcasts a payload that the host has yet to store. The node names and delivers it now, but sends it only when the
+    /// host [releases](Self::release) it. So a disk that stalls holds up no link.
+    ///
+    /// # Panics
+    ///
+    /// Like [`handle`](Self::handle).
+    #[doc(hidden)]
+    pub fn stage(&mut self, now: Instant, payload: &Payload, outbox: &mut Outbox) {
+        self.advance_to(now);
+        mem::swap(&mut self.outbox, outbox);
+        self.stats.broadcasts_received += 1;
+        let value = self.learn_own(payload);
+        self.staged.extend(value);
+        mem::swap(&mut self.outbox, outbox);
+    }
+
+    /// Whether any [staged](Self::stage) payload waits.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_staged(&self) -> bool {
+        !self.staged.is_empty()
+    }
+
+    /// The host has stored the [staged](Self::stage) payloads before this place. A wake-up is due at once.
+    #[doc(hidden)]
+    pub fn release(&mut self, end: usize) {
+        while let Some(&value) = self.staged.front().filter(|value| value.0 < end as u64) {
+            self.staged.pop_front();
+            self.push_later(value, None);
+        }
+        self.links_due = Some(self.now);
     }
 
     /// Leaves out places, as if so many payloads had come and gone. Tests use it to reach the

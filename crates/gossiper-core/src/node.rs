@@ -85,6 +85,8 @@ pub struct Node {
     pub(crate) lost: BTreeSet<ValueIx>,
     /// New values that the node still has to push, and the peers that they came from.
     pub(crate) backlog: VecDeque<(ValueIx, Option<NodeId>)>,
+    /// The node's own values that wait for the host's disk. See [`stage`](Self::stage).
+    pub(crate) staged: VecDeque<ValueIx>,
     pub(crate) unshared: Unshared,
     /// The values that have only arrived as [direct copies](Self::on_copy) so far.
     pub(crate) unforwarded: BTreeSet<ValueIx>,
@@ -92,7 +94,7 @@ pub struct Node {
     pub(crate) relief: Relief,
 
     /// When the next link needs attention.
-    links_due: Option<Instant>,
+    pub(crate) links_due: Option<Instant>,
     pub(crate) schedule: Schedule,
     /// The peer that sends what this node lacks, and until when the node asks no other peer.
     pub(crate) catching_up: (NodeId, Instant),
@@ -161,6 +163,7 @@ impl Node {
             unreadable: BTreeSet::new(),
             lost: BTreeSet::new(),
             backlog: VecDeque::new(),
+            staged: VecDeque::new(),
             unshared: Unshared::default(),
             unforwarded: BTreeSet::new(),
             bulk: Bulk::default(),
@@ -214,7 +217,7 @@ impl Node {
         }
     }
 
-    fn advance_to(&mut self, now: Instant) {
+    pub(crate) fn advance_to(&mut self, now: Instant) {
         assert!(now >= self.now, "the host's clock went back from {:?} to {now:?}", self.now);
         self.now = now;
     }

@@ -281,7 +281,9 @@ impl Node {
         let is_settled = (value.0 as usize) < self.schedule.settled()
             || is_urgent
             || self.next_round().is_none();
-        is_settled && under_way.binary_search(&value).is_err() && !self.unreadable.contains(&value)
+        let is_sendable =
+            self.staged.binary_search(&value).is_err() && !self.unreadable.contains(&value);
+        is_settled && is_sendable && under_way.binary_search(&value).is_err()
     }
 }
 

@@ -264,6 +264,7 @@ impl Encoder {
                 put_number(out, tag::RUMORS);
                 copies.iter().for_each(|(id, record)| self.put_rumor(*id, 0, record, out));
             }
+            Packet::Stored { .. } => unreachable!("a node sends this only to itself"),
             Packet::Notice(notice) => notice::put(out, notice),
             Packet::Members(members) => {
                 put_number(out, MEMBERS);

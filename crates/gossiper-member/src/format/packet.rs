@@ -155,6 +155,11 @@ pub enum Packet {
     Notice(Notice),
     /// Direct copies of the sender's own messages, which the tree brings as well. The same peers get this.
     Copies(Vec<(RumorId, Record)>),
+    /// The node's own messages are stored. A node sends this only to itself, behind a batch for its disk.
+    Stored {
+        /// The place in the core after the last of those messages.
+        end: usize,
+    },
 }
 
 impl Packet {

@@ -253,6 +253,7 @@ impl Node {
             Packet::Copies(copies) => {
                 copies.into_iter().for_each(|(id, record)| self.on_copy(from, id, record));
             }
+            Packet::Stored { end } => cx.core.release(end),
             Packet::Notice(notice) => {
                 cx.core.on_notice(cx.core_now(), from, notice, &mut cx.outbox);
                 self.carry_out([]);
@@ -453,7 +454,8 @@ impl Node {
         let (payload, place) = (Payload::kept(sent.as_bytes().len()), cx.core.payload_count());
         let arrived =
             Arrived { id: None, record: sent.clone(), carrier: Carrier::application(cx.me) };
-        self.run_core_with(core::Input::Broadcast(payload), [arrived]);
+        cx.core.stage(cx.core_now(), &payload, &mut cx.outbox);
+        self.carry_out([arrived]);
         let id = self.cx.core.rumor_id(place)?;
         self.copies.on_published(&self.cx, place, sent);
         self.stream.on_published(id);
@@ -471,12 +473,10 @@ impl Node {
     fn run_core_with(&mut self, input: core::Input, arrived: impl IntoIterator<Item = Arrived>) {
         let cx = &mut self.cx;
         let now = cx.core_now();
-        let can_wait = match &input {
-            core::Input::Received { message: Message::Frame(frame), .. } => {
-                frame.rumors.len() <= GATHERED_MAX
-            }
-            input => matches!(input, core::Input::Broadcast(_)),
-        };
+        let can_wait = matches!(
+            &input,
+            core::Input::Received { message: Message::Frame(frame), .. } if frame.rumors.len() <= GATHERED_MAX
+        );
         if can_wait {
             cx.core.gather(now, input, &mut cx.outbox);
         } else {

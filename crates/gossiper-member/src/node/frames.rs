@@ -18,7 +18,8 @@ const REPEATS_AFTER: Duration = Duration::from_millis(100);
 
 /// Turns the core's frames into packets.
 ///
-/// Invariant: a message of this node leaves it only when it is stored. Other messages are forwarded at once.
+/// Invariant: a message of this node leaves it only when it is stored. Other messages are forwarded at once. The links get a
+/// message of this node only then, because a frame that waits for the disk would hold up the other messages on its link.
 pub(super) struct Frames {
     /// The messages that the log doesn't have yet, in the order of their places in the core.
     fresh: VecDeque<Record>,
@@ -44,6 +45,13 @@ impl Frames {
     pub(super) fn on_delivered(&mut self, place: usize, record: Record) {
         debug_assert_eq!(place, self.first_fresh + self.fresh.len());
         self.fresh.push_back(record);
+    }
+
+    /// Makes the batch tell this node when its own messages are stored. After a failed write, the next batch does so.
+    pub(super) fn submit(cx: &mut Context) {
+        if cx.core.has_staged() {
+            cx.batch.packets.push((cx.me, Packet::Stored { end: cx.core.payload_count() }));
+        }
     }
 
     /// Drops the messages that the log has got.

@@ -267,6 +267,7 @@ impl Node {
     pub fn submit(&mut self, now: Instant) -> Batch<Packet> {
         self.predecessors.note(&mut self.cx);
         self.copies.submit(&mut self.cx);
+        Frames::submit(&mut self.cx);
         let batch = self.committer.submit(mem::take(&mut self.cx.batch), now);
         self.frames.trim(&self.cx);
         batch
@@ -296,6 +297,8 @@ impl Node {
     pub fn flush(&mut self, now: Instant) {
         self.cx.now.at = now;
         self.publish_due(now + VERSION_STEP);
+        // The node gets no further input, so its last frames wait for the disk instead.
+        self.cx.core.release(usize::MAX);
         while self.cx.core.is_holding_back() {
             self.run_core(core::Input::Flush);
         }
