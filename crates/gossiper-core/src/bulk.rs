@@ -5,28 +5,31 @@
 //!
 //! 1. The host reports each long packet that is advancing, and the node tells the sender
 //!    ([`Notice::Arriving`]). At both ends, no acknowledgement is overdue while the packet advances.
-//! 2. The sender tells the nodes behind the receiver that their value is on its way ([`Notice::Coming`]).
-//! 3. A node that awaits bulk data says so before its digests ([`Notice::Waiting`]). The answers then leave
-//!    out recent values of [`BULK_BYTES`] or more, for up to [`POSTPONED_MAX`]. Smaller values are repaired as always.
+//! 2. A sender names the large values that are on their way to a node, directly or through a relay ([`Notice::UnderWay`]).
+//!    Those names count while the sender's packets advance, or while it says that they do ([`Notice::Coming`]).
+//! 3. A node repeats the names that count before its digests ([`Notice::Awaiting`]), and the answers leave those values out.
+//!    All other values are repaired as always.
+//!
+//! A notice can't overtake a long packet, so a sender can't name the values that it queues meanwhile. Therefore, the name of a
+//! pushed value also stands for the later large values of its stream, which a host delivers only after that value anyway.
 //!
 //! A slow relay would now hold up the nodes behind it, because no repair overtakes it. `relief.rs` prevents that.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem;
-use core::ops::Range;
 use core::time::Duration;
 
 use crate::node::Node;
 use crate::store::ValueIx;
-use crate::{Instant, NodeId, Notice, Outbox};
+use crate::{Instant, NodeId, Notice, Outbox, RumorId};
 
 /// How often a host [reports](Node::on_arriving) a packet that is still arriving. A packet that takes less
 /// time needs no report, so fast links rarely cause any.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long the progress of other packets postpones the repair of a value at most, on top of the usual time-outs
-/// and rounds. A host that delivers each origin's values in order must wait well beyond this for a missing one.
+/// How long the progress of later packets postpones the retry of a frame at most, on top of the usual time-outs.
+/// A host that delivers each origin's values in order must wait well beyond this for a missing one.
 pub const POSTPONED_MAX: Duration = Duration::from_secs(20);
 
 /// Packets and values from this size on are bulk data. A link's frame of smaller values has 32 KiB, and their names.
@@ -39,13 +42,15 @@ pub(crate) const RELAYED_INTERVAL: Duration = Duration::from_millis(250);
 /// two values on a link.
 const ADVANCES_FOR: Duration = Duration::from_secs(1);
 
-/// While a suspect has stayed silent for such a time, the node asks for all that it lacks, because values may be
-/// lost with that neighbor. Before, the suspect's link may only have stalled. Afterwards, the gossip rounds that
-/// follow a failure have found those values.
-const FAILED: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(6);
-
-/// How many of a link's large values the node considers at once, the oldest first.
+/// From this size on, frames name their large values. A notice then adds about 1%, and a frame can take a second on a
+/// link of 250 kbit/s that four relays share.
+const NAMED_BYTES: usize = 8 << 10;
+/// How many of a link's oldest values the node looks at to name them.
 const VALUES_MAX: usize = 64;
+/// How many pushed values of a stream a notice names. When the first one has arrived, the next one takes its place.
+const NAMES_PER_STREAM: usize = 3;
+/// How many names of each kind a node keeps from one notice. Beyond that, a value may come twice.
+const NAMES_MAX: usize = 256;
 
 /// A packet of which only a part has arrived, so `arrived` is less than `len`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,25 +61,60 @@ pub struct Unfinished {
     pub len: usize,
 }
 
-/// What a node has heard of the bulk data that is on its way to it and to its peers.
+/// The names in a [`Notice::UnderWay`] or a [`Notice::Awaiting`].
 #[derive(Debug, Default)]
-pub(crate) struct Bulk {
-    /// When a packet with [`BULK_BYTES`] from each peer last advanced.
-    arriving: BTreeMap<NodeId, Instant>,
-    /// When the last [`Notice::Coming`] arrived.
-    coming: Option<Instant>,
-    /// The peers whose next digest follows a [`Notice::Waiting`].
-    waiting: BTreeSet<NodeId>,
-    /// When this node last told others of its progress toward each peer.
-    relayed: BTreeMap<NodeId, Instant>,
+pub(crate) struct Names {
+    pushed: Vec<RumorId>,
+    repaired: Vec<RumorId>,
 }
 
-impl Bulk {
-    /// Whether bulk data has lately advanced toward this node, apart from the packets of `besides`.
-    fn is_advancing(&self, now: Instant, besides: Option<NodeId>) -> bool {
-        let arriving = self.arriving.iter().filter(|&(&from, _)| Some(from) != besides);
-        arriving.map(|(_, &at)| at).chain(self.coming).any(|at| now - at < ADVANCES_FOR)
+impl Names {
+    fn new(mut pushed: Vec<RumorId>, mut repaired: Vec<RumorId>) -> Self {
+        pushed.truncate(NAMES_MAX);
+        repaired.truncate(NAMES_MAX);
+        Self { pushed, repaired }
     }
+
+    fn is_empty(&self) -> bool {
+        self.pushed.is_empty() && self.repaired.is_empty()
+    }
+
+    /// Whether a name stands for this rumor, if the rumor is large.
+    pub(crate) fn cover(&self, id: RumorId) -> bool {
+        let is_ahead = |first: &RumorId| is_same_stream(*first, id) && *first <= id;
+        self.pushed.iter().any(is_ahead) || self.repaired.contains(&id)
+    }
+}
+
+fn is_same_stream(one: RumorId, other: RumorId) -> bool {
+    (one.origin, one.incarnation) == (other.origin, other.incarnation)
+}
+
+/// The lowest `count` ids of each stream.
+fn firsts(ids: impl IntoIterator<Item = RumorId>, count: usize) -> Vec<RumorId> {
+    let sorted = Vec::from_iter(BTreeSet::from_iter(ids));
+    let streams = sorted.chunk_by(|&one, &other| is_same_stream(one, other));
+    streams.flat_map(|stream| stream.iter().copied().take(count)).collect()
+}
+
+/// A peer's word on the values that are on their way to this node.
+#[derive(Debug, Default)]
+struct Word {
+    names: Names,
+    /// When those values last advanced. On a fast link, that is never reported, so the names never count.
+    advanced: Option<Instant>,
+}
+
+/// What a node knows of the bulk data that is on its way to it and to its peers.
+#[derive(Debug, Default)]
+pub(crate) struct Bulk {
+    words: BTreeMap<NodeId, Word>,
+    /// What each peer has said that it awaits, until its next digest arrives.
+    awaiting: BTreeMap<NodeId, Names>,
+    /// The next values that reach each peer through a slow link from this node to a relay, as of `told_at`.
+    relayed: BTreeMap<NodeId, Vec<RumorId>>,
+    /// When this node last told its peers of the progress on its links.
+    told_at: Option<Instant>,
 }
 
 impl Node {
@@ -95,20 +135,18 @@ impl Node {
         packet: Unfinished,
         outbox: &mut Outbox,
     ) {
-        let Unfinished { arrived, len } = packet;
+        let arrived = packet.arrived;
         self.on_peer_input(now, from, outbox, |node| {
-            if let Some(link) = node.links.get_mut(&from) {
-                link.on_arriving(now);
-                if link.is_busy() && len >= BULK_BYTES {
-                    // The peer's values wait here for its acknowledgement, which is behind its own packet.
-                    node.outbox.notify(from, Notice::Coming);
-                }
-            }
-            if len >= BULK_BYTES {
-                node.bulk.arriving.insert(from, now);
-            }
+            node.on_coming(from);
             node.relief.on_arriving(from);
             node.outbox.notify(from, Notice::Arriving { arrived });
+            if let Some(link) = node.links.get_mut(&from) {
+                link.on_arriving(now, arrived);
+                if link.is_busy() {
+                    // The peer's values wait here for its acknowledgement, which is behind its own packet.
+                    node.tell_of_progress();
+                }
+            }
             node.compare_around(from);
         });
     }
@@ -121,83 +159,185 @@ impl Node {
     pub fn on_notice(&mut self, now: Instant, from: NodeId, notice: Notice, outbox: &mut Outbox) {
         self.on_peer_input(now, from, outbox, |node| match notice {
             Notice::Arriving { arrived } => node.on_reported(from, arrived),
-            Notice::Coming => node.bulk.coming = Some(now),
-            Notice::Waiting => _ = node.bulk.waiting.insert(from),
+            Notice::UnderWay { pushed, repaired } => {
+                node.bulk.words.entry(from).or_default().names = Names::new(pushed, repaired);
+            }
+            Notice::Coming => node.on_coming(from),
+            Notice::Awaiting { pushed, repaired } => {
+                node.bulk.awaiting.insert(from, Names::new(pushed, repaired));
+            }
+            Notice::Waiting => {}
             Notice::Slow { to, rumors, pace } => node.on_slow(from, to, &rumors, pace),
             Notice::Served { to, rumors } => node.on_served(to, &rumors),
         });
     }
 
-    /// Whether large values are on their way to this node, so that fetching them would bring a second copy.
+    /// The next large rumors that the node lacks, and that are visibly on their way to it. A host that delivers each
+    /// origin's values in order shouldn't give up on them. A rumor leaves this list a second after its last progress.
     #[must_use]
-    pub fn awaits_bulk(&self, now: Instant) -> bool {
-        self.bulk.is_advancing(now, None)
+    pub fn awaited_bulk(&self, now: Instant) -> Vec<RumorId> {
+        let Names { pushed, repaired } = self.awaited_names(now);
+        [pushed, repaired].concat()
     }
 
-    /// The notice that the host should send before a [digest](crate::Frame::streams) to this peer, if any.
+    /// Whether the node [awaits](Self::awaited_bulk) any large values, so that fetching them would bring a second copy.
     #[must_use]
-    pub fn notice_before_digest(&self, now: Instant, to: NodeId) -> Option<Notice> {
-        let mut silences = self.links.values().filter_map(|link| Some(now - link.silent_since()?));
-        // The peer knows what it is sending itself, and it may be answering an earlier digest.
-        let is_waiting = self.bulk.is_advancing(now, Some(to));
-        (is_waiting && !silences.any(|time| FAILED.contains(&time))).then_some(Notice::Waiting)
+    pub fn awaits_bulk(&self, now: Instant) -> bool {
+        !self.awaited_names(now).is_empty()
+    }
+
+    /// The notice that the host should send before a [digest](crate::Frame::streams) to a peer, if any. It is the same for all peers.
+    #[must_use]
+    pub fn notice_before_digest(&self, now: Instant, _to: NodeId) -> Option<Notice> {
+        let names = Some(self.awaited_names(now)).filter(|names| !names.is_empty())?;
+        Some(Notice::Awaiting { pushed: names.pushed, repaired: names.repaired })
+    }
+
+    fn awaited_names(&self, now: Instant) -> Names {
+        let is_advancing = |word: &&Word| word.advanced.is_some_and(|at| now - at < ADVANCES_FOR);
+        let names = self.bulk.words.values().filter(is_advancing).map(|word| &word.names);
+        let is_missing = |id: &RumorId| self.streams.lacks(*id);
+        let pushed = names.clone().flat_map(|names| &names.pushed).copied().filter(is_missing);
+        let repaired = names.flat_map(|names| &names.repaired).copied().filter(is_missing);
+        Names::new(firsts(pushed, 1), firsts(repaired, NAMES_MAX))
+    }
+
+    /// The values that a peer has named have advanced.
+    fn on_coming(&mut self, from: NodeId) {
+        self.bulk.words.entry(from).or_default().advanced = Some(self.now);
     }
 
     /// The connection to a peer has ended, and with it all packets on their way.
     pub(crate) fn forget_progress(&mut self, peer: NodeId) {
-        self.bulk.arriving.remove(&peer);
-        self.bulk.waiting.remove(&peer);
-        self.bulk.relayed.remove(&peer);
+        self.bulk.words.remove(&peer);
+        self.bulk.awaiting.remove(&peer);
         self.relief.end_arrival(peer);
     }
 
-    /// Returns whether the peer whose digest has just arrived awaits large values.
-    pub(crate) fn take_waiting(&mut self, peer: NodeId) -> bool {
-        self.bulk.waiting.remove(&peer) || self.is_sending_slowly(peer)
+    /// Returns what is on its way to the peer whose digest has just arrived. That peer may not have heard yet what this node
+    /// sends it through relays. `has` says whether the digest lists a rumor.
+    pub(crate) fn take_awaited(&mut self, peer: NodeId, has: impl Fn(RumorId) -> bool) -> Names {
+        let mut names = self.bulk.awaiting.remove(&peer).unwrap_or_default();
+        names.pushed.extend(self.relayed_to(peer).filter(|&id| !has(id)));
+        names
     }
 
     /// Whether a frame with values is advancing toward a peer.
     pub(crate) fn is_sending_slowly(&self, to: NodeId) -> bool {
-        self.links.get(&to).is_some_and(|link| link.is_advancing(self.now, ADVANCES_FOR))
+        self.links.get(&to).is_some_and(|link| link.is_sending_slowly(self.now, ADVANCES_FOR))
+    }
+
+    /// Names the large values in the frames that have just left for a peer, if they may take long. `repaired` are those
+    /// that answer a digest.
+    pub(crate) fn announce(&mut self, to: NodeId, bytes: usize, repaired: Vec<RumorId>) {
+        let is_slow = self.links.get(&to).is_some_and(|link| link.is_slow(self.now, ADVANCES_FOR));
+        if bytes >= NAMED_BYTES || is_slow {
+            let pushed = self.pushed_to(to);
+            if is_slow || !pushed.is_empty() || !repaired.is_empty() {
+                self.outbox.notify(to, Notice::UnderWay { pushed, repaired });
+            }
+        }
+    }
+
+    /// The next large values that a peer gets along their trees. Earlier frames need no names, because they arrive before the notice.
+    fn pushed_to(&self, to: NodeId) -> Vec<RumorId> {
+        // This node's own values reach all members through their first relay, whose link may yet turn out to be slow.
+        let others = self.links.iter().filter(|&(&peer, _)| peer != to);
+        let leaving = self.large_ids(others.filter_map(|(_, link)| link.first_in_flight()));
+        let own = leaving.filter(|id| id.origin == self.me);
+        let mut pushed = firsts(self.relayed_to(to).chain(own), NAMES_PER_STREAM);
+        if let Some(link) = self.links.get(&to) {
+            for frame in link.sent_at(self.now) {
+                pushed.extend(firsts(self.large_ids(frame.iter().copied()), 1));
+            }
+            pushed.extend(firsts(self.large_ids(link.owed().take(VALUES_MAX)), NAMES_PER_STREAM));
+        }
+        pushed
+    }
+
+    fn relayed_to(&self, to: NodeId) -> impl Iterator<Item = RumorId> {
+        let is_recent = self.bulk.told_at.is_some_and(|at| self.now - at < ADVANCES_FOR);
+        self.bulk.relayed.get(&to).filter(|_| is_recent).into_iter().flatten().copied()
+    }
+
+    pub(crate) fn large_ids(
+        &self,
+        values: impl Iterator<Item = ValueIx>,
+    ) -> impl Iterator<Item = RumorId> {
+        values.filter(|&value| self.is_large(value)).filter_map(|value| self.id_of(value))
+    }
+
+    /// Whether a value has a tree of its own.
+    pub(crate) fn is_large(&self, value: ValueIx) -> bool {
+        self.own_tree(value).is_some()
     }
 
     /// A peer has reported how many bytes of a packet from this node have arrived.
     fn on_reported(&mut self, to: NodeId, arrived: usize) {
         let others = self.links.keys().filter(|&&peer| peer != to && self.is_sending_slowly(peer));
-        let (others, now) = (others.count() as u32, self.now);
+        let others = others.count() as u32;
         let Some(link) = self.links.get_mut(&to) else { return };
-        link.on_reported(now, others);
-        let (mut values, small): (Vec<_>, Vec<_>) =
-            link.under_way().into_iter().partition(|&value| self.own_tree(value).is_some());
-        values.truncate(VALUES_MAX);
-        // Toward another zone, small values depend on the same relay as the large ones.
-        let is_shared = self.overlay.is_far(to) && !values.is_empty();
-        let small = small.into_iter().take(if is_shared { VALUES_MAX } else { 0 });
-        self.relieve(to, &Vec::from_iter(values.iter().copied().chain(small)), others == 0);
+        link.on_reported(self.now, arrived, others);
+        self.relieve(to);
         self.compare_around(to);
-        if self.bulk.relayed.get(&to).is_none_or(|&at| now - at >= RELAYED_INTERVAL) {
-            self.bulk.relayed.insert(to, now);
-            for peer in self.waiting_behind(to, &values) {
-                self.outbox.notify(peer, Notice::Coming);
-            }
-            self.report_slow(to, &values, arrived);
-        }
+        self.tell_of_progress();
     }
 
-    /// The nodes that get any of these values through a relay.
-    fn waiting_behind(&self, relay: NodeId, values: &[ValueIx]) -> BTreeSet<NodeId> {
-        if self.overlay.is_far(relay) {
-            let is_awaited = values.iter().any(|&value| !self.left_to(relay, value).is_empty());
-            return self.zone_mates_of(relay).filter(|_| is_awaited).collect();
+    /// Tells the peers what is on its way to them over this node's slow links, unless it has just done so.
+    fn tell_of_progress(&mut self) {
+        if self.bulk.told_at.is_some_and(|at| self.now - at < RELAYED_INTERVAL) {
+            return;
         }
-        let mut behind = BTreeSet::new();
-        for &value in values {
-            let mut ahead = self.left_to(relay, value);
-            while !ahead.is_empty() {
-                behind.extend(&ahead);
-                let relays: Vec<NodeId> = mem::take(&mut ahead);
-                ahead.extend(relays.into_iter().flat_map(|relay| self.left_to(relay, value)));
+        let slow = self.links.iter().filter(|(_, link)| link.is_slow(self.now, ADVANCES_FOR));
+        let slow = Vec::from_iter(slow.map(|(&peer, _)| peer));
+        let relayed = self.relayed_through(&slow);
+        let before = mem::replace(&mut self.bulk.relayed, relayed);
+        self.bulk.told_at = Some(self.now);
+        for to in BTreeSet::from_iter(self.bulk.relayed.keys().chain(&slow).copied()) {
+            let pushed = self.pushed_to(to);
+            let is_blocked = self.is_sending_slowly(to);
+            // Repetitions would pile up behind the long packet, whose own progress keeps the last names alive.
+            if is_blocked && !pushed.is_empty() && before.get(&to) == self.bulk.relayed.get(&to) {
+                continue;
             }
+            let is_coming = !pushed.is_empty();
+            self.outbox.notify(to, Notice::UnderWay { pushed, repaired: Vec::new() });
+            if is_coming {
+                self.outbox.notify(to, Notice::Coming);
+            }
+        }
+        slow.into_iter().for_each(|to| self.report_slow(to));
+    }
+
+    /// The next large values that each node gets through any of these relays.
+    fn relayed_through(&self, relays: &[NodeId]) -> BTreeMap<NodeId, Vec<RumorId>> {
+        let mut relayed = BTreeMap::<_, Vec<_>>::new();
+        for &relay in relays {
+            for value in self.oldest_large(relay) {
+                for node in self.waiting_behind(relay, value) {
+                    relayed.entry(node).or_default().extend(self.id_of(value));
+                }
+            }
+        }
+        relayed.into_iter().map(|(node, ids)| (node, firsts(ids, NAMES_PER_STREAM))).collect()
+    }
+
+    /// The oldest large values on their way to a neighbor.
+    pub(crate) fn oldest_large(&self, to: NodeId) -> Vec<ValueIx> {
+        let under_way = self.links.get(&to).map_or(Vec::new(), |link| link.under_way());
+        under_way.into_iter().filter(|&value| self.is_large(value)).take(VALUES_MAX).collect()
+    }
+
+    /// The nodes that get a value through a relay.
+    fn waiting_behind(&self, relay: NodeId, value: ValueIx) -> Vec<NodeId> {
+        let mut behind = self.left_to(relay, value);
+        if self.overlay.is_far(relay) {
+            return self.zone_mates_of(relay).filter(|_| !behind.is_empty()).collect();
+        }
+        let mut visited = 0;
+        while let Some(&next) = behind.get(visited) {
+            behind.extend(self.left_to(next, value));
+            visited += 1;
         }
         behind
     }

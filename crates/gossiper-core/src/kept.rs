@@ -51,7 +51,6 @@ impl Node {
             }
         }
         held.iter().for_each(|stream| _ = self.give_up(stream));
-        self.schedule.on_restored(self.store.len());
     }
 
     /// Broadcasts a payload that the host has yet to store. The node names and delivers it now, but sends it only when the

@@ -19,10 +19,9 @@ pub enum Notice {
         /// How many of its bytes have arrived.
         arrived: usize,
     },
-    /// A large value is advancing toward a node that will pass it on to the receiver, or waits there.
+    /// The rumors of the sender's last [`UnderWay`](Self::UnderWay) are still advancing.
     Coming,
-    /// The sender [awaits large values](crate::Node::awaits_bulk), so the answer to its next digest
-    /// should leave out the recent ones.
+    /// Only version 0.12 sends this, in place of [`Awaiting`](Self::Awaiting). It names no rumors, so a node ignores it.
     Waiting,
     /// The sender relays these rumors of the receiver to a peer, and that is slow.
     Slow {
@@ -39,5 +38,20 @@ pub enum Notice {
         to: NodeId,
         /// The rumors.
         rumors: Vec<RumorId>,
+    },
+    /// These large rumors are on their way to the receiver: in the sender's next frames, in its queue, or through a relay.
+    /// This replaces the sender's last such notice.
+    UnderWay {
+        /// The next rumors that travel along their trees. Later rumors of the same streams may be queued behind them.
+        pushed: Vec<RumorId>,
+        /// The rumors that answer a digest.
+        repaired: Vec<RumorId>,
+    },
+    /// The sender [awaits large rumors](crate::Node::awaited_bulk), so the answer to its next digest should leave them out.
+    Awaiting {
+        /// Each of these stands for itself, and for the later large rumors of its stream.
+        pushed: Vec<RumorId>,
+        /// Each of these stands only for itself.
+        repaired: Vec<RumorId>,
     },
 }

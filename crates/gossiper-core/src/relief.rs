@@ -12,6 +12,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
+use core::mem;
 use core::time::Duration;
 
 use crate::bulk::RELAYED_INTERVAL;
@@ -41,6 +42,8 @@ pub(crate) struct Relief {
     /// Each rumor with its receiver. `order` has the same entries, the oldest first.
     served: BTreeSet<(RumorId, NodeId)>,
     order: VecDeque<(RumorId, NodeId)>,
+    /// The newest value of which a delivery has left `served`. The node would otherwise serve a long queue again and again.
+    forgotten: Option<ValueIx>,
     /// The peers whose next frame is arriving slowly.
     slow_senders: BTreeSet<NodeId>,
     /// The values that wait for [`HELD_FOR`]: until when, and the peers that they came from.
@@ -50,15 +53,6 @@ pub(crate) struct Relief {
 }
 
 impl Relief {
-    fn note_served(&mut self, id: RumorId, to: NodeId) {
-        if self.served.insert((id, to)) {
-            self.order.push_back((id, to));
-        }
-        if self.order.len() > SERVED_MAX {
-            self.order.pop_front().iter().for_each(|oldest| _ = self.served.remove(oldest));
-        }
-    }
-
     pub(crate) fn on_arriving(&mut self, from: NodeId) {
         self.slow_senders.insert(from);
     }
@@ -84,6 +78,19 @@ impl Relief {
 }
 
 impl Node {
+    fn note_served(&mut self, id: RumorId, to: NodeId) {
+        let Relief { served, order, forgotten, .. } = &mut self.relief;
+        if served.insert((id, to)) {
+            order.push_back((id, to));
+        }
+        if order.len() > SERVED_MAX
+            && let Some(oldest) = order.pop_front()
+        {
+            served.remove(&oldest);
+            *forgotten = self.streams.find(oldest.0).max(*forgotten);
+        }
+    }
+
     /// Whether a peer gets a value from another node than its parent in the value's tree.
     pub(crate) fn is_served(&self, value: ValueIx, to: NodeId) -> bool {
         self.id_of(value).is_some_and(|id| self.relief.served.contains(&(id, to)))
@@ -124,42 +131,64 @@ impl Node {
         children
     }
 
-    /// Serves the children of a relay that receives these values slowly. `is_only_slow_link` says that this
-    /// node's other links keep up.
-    pub(crate) fn relieve(&mut self, relay: NodeId, values: &[ValueIx], is_only_slow_link: bool) {
-        let Some(link) = self.links.get(&relay) else { return };
-        let present = self.late_frame(link).map(|it| link.pace_until(self.now, it.since, it.bytes));
-        let Some(pace) = present.max(self.expected_pace(link)) else { return };
+    /// Serves the children of a relay that receives large values slowly.
+    pub(crate) fn relieve(&mut self, relay: NodeId) {
+        for (child, values) in self.reliefs_of(relay) {
+            self.serve(child, &values, relay);
+        }
+    }
+
+    /// The children that this node should serve in place of a relay, each with its values.
+    fn reliefs_of(&self, relay: NodeId) -> BTreeMap<NodeId, Vec<ValueIx>> {
+        let Some(Pace(slow)) = self.slow_pace(relay) else { return BTreeMap::new() };
         let mut by_child = BTreeMap::<_, Vec<_>>::new();
-        for &value in values {
+        for value in self.held_up_by(relay) {
             for child in self.left_to(relay, value) {
                 by_child.entry(child).or_default().push(value);
             }
         }
-        for (child, values) in by_child {
-            // Without any measurement, only a try shows whether the relay is slow, or this node.
-            let is_faster = self
-                .pace_toward(child, relay)
-                .map_or(is_only_slow_link, |own| own.0 * FASTER_THAN_RECEIVER < pace.0);
-            if is_faster {
-                self.serve(child, &values, relay);
-            }
-        }
+        // Without any measurement, only a try shows whether the relay is slow, or this node. One try at a time is enough.
+        let mut others = self.links.iter().filter(|&(&peer, _)| peer != relay);
+        let mut may_try = others.all(|(_, link)| link.bytes_in_flight() < LARGE);
+        by_child.retain(|&child, values| {
+            values.truncate(self.room_toward(child));
+            !values.is_empty()
+                && match self.own_pace(child, Some(relay)) {
+                    Some(Pace(own)) => own * FASTER_THAN_RECEIVER < slow,
+                    None => mem::take(&mut may_try),
+                }
+        });
+        by_child
     }
 
-    /// Tells the origins of these values if they take long to reach a peer.
-    ///
-    /// The pace counts only the bytes that have `arrived`. A relay shares its bandwidth among its children, so its
-    /// whole frame would take several time-outs to prove it slow.
-    pub(crate) fn report_slow(&mut self, to: NodeId, values: &[ValueIx], arrived: usize) {
-        let Some(link) = self.links.get(&to) else { return };
-        let Some(frame) = self.late_frame(link) else { return };
-        // After a lost datagram, a stream stalls, and would seem far slower than it is. This minimum cancels the origin's factor,
-        // so the origin steps in only after the relay has spent more time on a copy than the origin needs for one.
-        let least = frame.bytes.div_ceil(FASTER_THAN_SENDER as usize);
-        let Pace(pace) = link.pace_until(self.now, frame.since, arrived.clamp(least, frame.bytes));
+    /// The pace of the link to a relay, if its oldest frame has taken a whole time-out, or will at the link's last pace.
+    fn slow_pace(&self, relay: NodeId) -> Option<Pace> {
+        let link = self.links.get(&relay)?;
+        let frame = link.oldest_frame()?;
+        let present = self
+            .is_late(frame, self.now)
+            .then(|| link.pace_until(self.now, frame, frame.bytes).best);
+        let last = link.last_pace().map(|pace| pace.best);
+        present.max(last.filter(|pace| pace.time_for(frame.bytes) >= self.config.ack_timeout))
+    }
+
+    /// The values on their way to a relay that this node could deliver in its place.
+    fn held_up_by(&self, relay: NodeId) -> Vec<ValueIx> {
+        let mut values = self.links.get(&relay).map_or(Vec::new(), |link| link.under_way());
+        values.retain(|&value| Some(value) > self.relief.forgotten);
+        // Toward another zone, small values depend on the same relay as the large ones.
+        let has_large = values.iter().any(|&value| self.is_large(value));
+        if !(has_large && self.overlay.is_far(relay)) {
+            values.retain(|&value| self.is_large(value));
+        }
+        values
+    }
+
+    /// Tells the origins of the large values for a peer if those take long to reach it.
+    pub(crate) fn report_slow(&mut self, to: NodeId) {
+        let Some(Pace(pace)) = self.sending_pace(to) else { return };
         let mut reports = BTreeMap::<_, Vec<_>>::new();
-        for &value in values {
+        for value in self.oldest_large(to) {
             let Some((id, tree)) = self.id_of(value).zip(self.own_tree(value)) else { continue };
             // A full uplink can starve the link to one child until that child is a suspect. It waits for the value, too.
             let starved = tree.children(self.me).filter(|&child| self.watched().is_suspect(child));
@@ -173,6 +202,20 @@ impl Node {
         }
     }
 
+    /// The pace of the frame that is advancing toward a peer, once that frame has taken a whole time-out.
+    ///
+    /// The pace counts only the bytes that have arrived. A relay shares its bandwidth among its children, so its
+    /// whole frame would take several time-outs to prove it slow.
+    fn sending_pace(&self, to: NodeId) -> Option<Pace> {
+        let link = self.links.get(&to).filter(|_| self.is_sending_slowly(to))?;
+        let (reported_at, arrived) = link.last_report()?;
+        let frame = link.oldest_frame().filter(|&frame| self.is_late(frame, reported_at))?;
+        // After a lost datagram, a stream stalls, and would seem far slower than it is. So at least a third of the frame counts as
+        // arrived. An origin must be three times as fast, so it never steps in before it could have sent the whole frame itself.
+        let least = frame.bytes.div_ceil(FASTER_THAN_SENDER as usize);
+        Some(link.pace_until(reported_at, frame, arrived.clamp(least, frame.bytes)).best)
+    }
+
     /// A relay sends these rumors of this node slowly.
     pub(crate) fn on_slow(
         &mut self,
@@ -181,70 +224,66 @@ impl Node {
         rumors: &[RumorId],
         pace: Duration,
     ) {
-        if self.pace_toward(to, to).is_some_and(|own| own.0 * FASTER_THAN_SENDER < pace) {
+        if self.own_pace(to, None).is_some_and(|Pace(own)| own * FASTER_THAN_SENDER < pace) {
             let values = rumors.iter().filter_map(|&id| self.streams.find(id));
-            let values = Vec::from_iter(values.filter(|&value| !self.is_served(value, to)));
-            self.serve(to, &values, relay);
+            let unserved = values.filter(|&value| !self.is_served(value, to));
+            let values = Vec::from_iter(unserved.take(self.room_toward(to)));
+            if !values.is_empty() {
+                self.serve(to, &values, relay);
+            }
         }
     }
 
     /// Another node delivers these rumors to a peer in place of this one.
     pub(crate) fn on_served(&mut self, to: NodeId, rumors: &[RumorId]) {
         for &id in rumors {
-            self.relief.note_served(id, to);
+            self.note_served(id, to);
             if let (Some(value), Some(link)) = (self.streams.find(id), self.links.get_mut(&to)) {
                 link.on_holder(value);
             }
         }
     }
 
-    /// Delivers values to a peer in place of a relay, unless the link to that peer is slow at the moment. A link
-    /// that was never measured gets one value first.
-    fn serve(&mut self, to: NodeId, values: &[ValueIx], relay: NodeId) {
-        let link = self.links.get(&to);
-        let is_suspect = link.is_some_and(|link| link.is_suspect());
-        let room = match link
-            .map(|link| (link.last_pace(), link.owes_values() || link.bytes_in_flight() >= LARGE))
-        {
-            Some((Some(_), _)) => values.len(),
-            Some((None, true)) => 0,
-            Some((None, false)) | None => 1,
-        };
-        let values = &values[..room.min(values.len())];
-        if values.is_empty()
-            || !self.members.is_peer(to)
-            || is_suspect
-            || self.is_sending_slowly(to)
-        {
-            return;
+    /// How many values this node may deliver to a peer in place of a relay now. A link that was never measured gets one value first.
+    fn room_toward(&self, to: NodeId) -> usize {
+        if !self.members.is_peer(to) || self.is_sending_slowly(to) {
+            return 0;
         }
+        match self.links.get(&to) {
+            Some(link) if link.is_suspect() => 0,
+            Some(link) if link.last_pace().is_some() => usize::MAX,
+            Some(link) if link.owes_values() || link.bytes_in_flight() >= LARGE => 0,
+            _ => 1,
+        }
+    }
+
+    /// Delivers values to a peer in place of a relay, and tells the nodes that can leave a delivery out.
+    fn serve(&mut self, to: NodeId, values: &[ValueIx], relay: NodeId) {
         let rumors = Vec::from_iter(values.iter().filter_map(|&value| self.id_of(value)));
-        rumors.iter().for_each(|&id| self.relief.note_served(id, to));
+        rumors.iter().for_each(|&id| self.note_served(id, to));
         values.iter().for_each(|&value| self.link(to).owe(value));
         self.outbox.notify(relay, Notice::Served { to, rumors });
         if self.overlay.is_far(relay) {
-            // Otherwise, the large values would rise to that border, and cross its slow link twice.
-            let large = values.iter().filter(|&&value| self.own_tree(value).is_some());
-            let rumors = Vec::from_iter(large.filter_map(|&value| self.id_of(value)));
-            self.outbox.notify(to, Notice::Served { to: relay, rumors });
+            self.spare_border(relay, to, values);
         }
     }
 
-    /// A link's oldest frame, once it has taken a whole time-out.
-    fn late_frame(&self, link: &Link) -> Option<Oldest> {
-        link.oldest_frame().filter(|frame| self.now - frame.sent >= self.config.ack_timeout)
+    /// Tells a member of another zone that this node still delivers these values to that zone's border. Otherwise, the
+    /// member would pass the large ones on to its border, and they would cross the border's slow link twice.
+    fn spare_border(&mut self, border: NodeId, member: NodeId, values: &[ValueIx]) {
+        let rumors = self.large_ids(values.iter().copied()).collect();
+        self.outbox.notify(member, Notice::Served { to: border, rumors });
     }
 
-    /// A link's last pace, if its oldest frame will take a whole time-out at that pace.
-    fn expected_pace(&self, link: &Link) -> Option<Pace> {
-        let bytes = link.oldest_frame()?.bytes;
-        link.last_pace().filter(|pace| pace.time_for(bytes) >= self.config.ack_timeout)
+    fn is_late(&self, frame: Oldest, at: Instant) -> bool {
+        at - frame.sent >= self.config.ack_timeout
     }
 
-    /// The last pace of the link to a peer. A link without one counts like the fastest, apart from that to `slow`.
-    fn pace_toward(&self, to: NodeId, slow: NodeId) -> Option<Pace> {
-        let others = self.links.iter().filter(|&(&peer, _)| peer != slow);
-        let fastest = || others.filter_map(|(_, link)| link.last_pace()).min();
-        self.links.get(&to).and_then(|link| link.last_pace()).or_else(fastest)
+    /// The last pace of this node's link to a peer. A link without one counts like the fastest link, apart from that to `slow_relay`.
+    fn own_pace(&self, to: NodeId, slow_relay: Option<NodeId>) -> Option<Pace> {
+        let pace_of = |link: &Link| link.last_pace().map(|pace| pace.worst);
+        let others = self.links.iter().filter(|&(&peer, _)| Some(peer) != slow_relay);
+        let fastest = || others.filter_map(|(_, link)| pace_of(link)).min();
+        self.links.get(&to).and_then(|link| pace_of(link)).or_else(fastest)
     }
 }

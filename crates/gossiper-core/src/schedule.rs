@@ -1,9 +1,8 @@
 //! When gossip rounds take place, and what the node remembers between them.
 
-use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use crate::{Instant, POSTPONED_MAX};
+use crate::Instant;
 
 /// After the tree has failed, no round is skipped for this many intervals. A guess.
 const TROUBLED_ROUNDS: u32 = 5;
@@ -23,20 +22,12 @@ pub(crate) struct Schedule {
     last_round: Instant,
     /// How many values the node had at the last two timed rounds, the earlier one first.
     known_at_rounds: (usize, usize),
-    /// How many values the node had at earlier rounds, at most one for each second, the oldest first. Only the
-    /// first is older than [`POSTPONED_MAX`].
-    known_earlier: VecDeque<(Instant, usize)>,
     tree_failed_at: Option<Instant>,
 }
 
 impl Schedule {
     pub(crate) fn new(now: Instant) -> Self {
-        Self {
-            last_round: now,
-            known_at_rounds: (0, 0),
-            known_earlier: VecDeque::from([(now, 0)]),
-            tree_failed_at: None,
-        }
+        Self { last_round: now, known_at_rounds: (0, 0), tree_failed_at: None }
     }
 
     pub(crate) fn next_round(&self, interval: Duration) -> Instant {
@@ -47,23 +38,6 @@ impl Schedule {
     pub(crate) fn on_round(&mut self, now: Instant, known: usize) {
         self.last_round = now;
         self.known_at_rounds = (self.known_at_rounds.1, known);
-        let earlier = &mut self.known_earlier;
-        if earlier.back().is_none_or(|&(at, _)| now - at >= Duration::from_secs(1)) {
-            earlier.push_back((now, known));
-        }
-        while earlier.get(1).is_some_and(|&(at, _)| now - at >= POSTPONED_MAX) {
-            earlier.pop_front();
-        }
-    }
-
-    /// The node begins with so many values from before its start.
-    pub(crate) fn on_restored(&mut self, known: usize) {
-        self.known_earlier.iter_mut().for_each(|earlier| earlier.1 = known);
-    }
-
-    /// How many of its values the node has had for so long that their repair can't be postponed any more.
-    pub(crate) fn known_long_ago(&self) -> usize {
-        self.known_earlier.front().map_or(0, |&(_, known)| known)
     }
 
     /// How many of its values the node has had for at least one whole interval.

@@ -266,11 +266,14 @@ impl Node {
     /// rest stays due.
     fn speak_to_all(&mut self, due: Vec<(NodeId, Due)>, around: &Surroundings) -> bool {
         due.into_iter().all(|(peer, due)| {
-            let has_budget = self.has_budget();
+            let (has_budget, before) = (self.has_budget(), self.link(peer).bytes_in_flight());
             if has_budget && due == Due::Values && self.config.only_frames {
                 self.send_batch(peer, around);
             } else if has_budget {
                 self.speak(peer, due, around);
+            }
+            if let bytes @ 1.. = self.link(peer).bytes_in_flight() - before {
+                self.announce(peer, bytes, Vec::new());
             }
             has_budget
         })

@@ -10,7 +10,6 @@ use alloc::vec::Vec;
 use core::iter::Peekable;
 use core::time::Duration;
 
-use crate::bulk::BULK_BYTES;
 use crate::link::{FRAME_BYTES_MAX, FRAME_RUMORS_MAX};
 use crate::node::Node;
 use crate::overlay::LARGE;
@@ -155,8 +154,8 @@ impl Node {
             let id_of = |value| self.store.name(value).map(|name| self.streams.id_of(name));
             link.on_digest(|value| id_of(value).is_some_and(has));
         }
-        let is_waiting = self.take_waiting(to) && self.next_round().is_some();
-        let first_recent = ValueIx(self.schedule.known_long_ago() as u64);
+        // Without rounds, no later digest would ask for a value that fails to arrive.
+        let awaited = Some(self.take_awaited(to, has)).filter(|_| self.next_round().is_some());
         let mut transfer = self.transfers.remove(&to).unwrap_or_else(Transfer::new);
         transfer.on_digest(has, self.now, self.config.ack_timeout);
         transfer.sent.insert(own, u64::MAX);
@@ -166,9 +165,9 @@ impl Node {
         // A busy link still carries older values, because the peer holds newer ones back for them.
         let busy = self.links.get(&to).filter(|link| link.is_busy());
         let end = busy.and_then(|link| link.under_way().first().copied());
-        let may_go = |value| {
+        let may_go = |value, id| {
             let is_awaited =
-                is_waiting && value >= first_recent && self.store.size(value) >= BULK_BYTES;
+                self.is_large(value) && awaited.as_ref().is_some_and(|names| names.cover(id));
             end.is_none_or(|end| value < end) && !is_awaited
         };
         let mut frames = Vec::new();
@@ -187,6 +186,12 @@ impl Node {
             frames.len() <= 1 || !transfer.in_flight.is_empty(),
             "the window of {to} counts none of its frames"
         );
+        let rumors = frames.iter().flat_map(|frame| &frame.rumors);
+        let large = Vec::from_iter(rumors.filter(|rumor| rumor.payload.size() >= LARGE));
+        if !large.is_empty() {
+            let bytes = large.iter().map(|rumor| rumor.payload.size()).sum();
+            self.announce(to, bytes, large.iter().filter_map(|rumor| rumor.id).collect());
+        }
         frames.iter().for_each(|frame| self.note_trouble(frame));
         frames.into_iter().for_each(|frame| self.send_unnumbered(to, frame));
         if !transfer.in_flight.is_empty() {
@@ -206,7 +211,7 @@ impl Node {
         let counts = |it: &Lacking| theirs.is_empty() || (it.id.origin, it.id.incarnation) != own;
         let mut lacking = lacking.filter(counts).peekable();
         let lacks_any = lacking.peek().is_some();
-        let frame = self.next_part(own.0, &mut lacking, FRAME_BYTES_MAX, |_| true);
+        let frame = self.next_part(own.0, &mut lacking, FRAME_BYTES_MAX, |_, _| true);
         drop(lacking);
         if let Some(frame) = frame {
             self.note_trouble(&frame);
@@ -225,7 +230,7 @@ impl Node {
         to: NodeId,
         lacking: &mut Peekable<impl Iterator<Item = Lacking>>,
         bytes_max: usize,
-        may_go: impl Fn(ValueIx) -> bool,
+        may_go: impl Fn(ValueIx, RumorId) -> bool,
     ) -> Option<Frame> {
         lacking.peek()?;
         let under_way = self.links.get(&to).map_or(Vec::new(), |link| link.under_way());
@@ -238,7 +243,7 @@ impl Node {
                 // Only the first rumor of a stream makes the receiver wait for the stream before it.
                 None if id.sequence == 1 && postponed.contains(&id.origin) => {}
                 None => forgotten.entry(stream).or_default().push((id.sequence, last)),
-                Some(value) if may_go(value) && self.is_due(value, to, &under_way) => {
+                Some(value) if may_go(value, id) && self.is_due(value, to, &under_way) => {
                     bytes += self.store.size(value);
                     frame.asks = frame.rumors.len() == FRAME_RUMORS_MAX
                         || bytes > bytes_max && !frame.rumors.is_empty();

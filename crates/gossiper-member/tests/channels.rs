@@ -51,9 +51,13 @@ impl Host {
         let past = Past::load(&mut writer, name, name.len() as u64, now.time).unwrap();
         let log = writer.log().clone();
         let ((send, stored), (report, reports)) = (mpsc::channel(), mpsc::channel());
+        let (me, own) = (past.number, report.clone());
         let (committer, worker) = Worker::new(
             writer,
-            move |_, packet| _ = send.send(packet),
+            move |to, packet| match to == me {
+                true => _ = own.send(Input::Received { from: me, packet }),
+                false => _ = send.send(packet),
+            },
             move |gone| _ = report.send(Input::Gone(gone)),
             now.at,
         );

@@ -1,3 +1,4 @@
+mod loads;
 mod speed;
 
 use std::fs;

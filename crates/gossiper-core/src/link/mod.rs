@@ -201,11 +201,6 @@ impl Link {
         self.health.suspect.map(|suspect| suspect.since)
     }
 
-    /// When the neighbor became a suspect, unless it has shown a sign of life since.
-    pub(crate) fn silent_since(&self) -> Option<Instant> {
-        self.suspect_since().filter(|&since| self.health.heard <= since)
-    }
-
     /// When the neighbor last acknowledged a frame.
     pub(crate) fn answered(&self) -> Option<Instant> {
         self.health.answered
@@ -258,6 +253,22 @@ impl Link {
         values.extend(self.plain.values());
         values.sort_unstable();
         values
+    }
+
+    /// The values that wait for the next frames, in their order.
+    pub(crate) fn owed(&self) -> impl Iterator<Item = ValueIx> {
+        self.out.owed.iter().copied()
+    }
+
+    /// The first value of the oldest frame in flight that has any.
+    pub(crate) fn first_in_flight(&self) -> Option<ValueIx> {
+        self.out.in_flight.iter().find_map(|sent| sent.values.first().copied())
+    }
+
+    /// The values of each frame that has left at this time.
+    pub(crate) fn sent_at(&self, now: Instant) -> impl Iterator<Item = &[ValueIx]> {
+        let latest = self.out.in_flight.iter().rev().take_while(move |sent| sent.at == now);
+        latest.map(|sent| &sent.values[..])
     }
 
     /// The neighbor holds this value, so it needn't get it.
@@ -331,8 +342,10 @@ impl Link {
             && let Some((newest, held)) = self.on_acked(acked, rates)
         {
             let sample = (now - newest).saturating_sub(acked.delay);
-            if let Some(Oldest { since, .. }) = oldest {
-                self.on_carried(now, since + acked.delay, bytes_before - self.bytes_in_flight());
+            if let Some(oldest) = oldest {
+                let Oldest { sent, since, bytes } = oldest;
+                let oldest = Oldest { sent: sent + acked.delay, since: since + acked.delay, bytes };
+                self.on_carried(now, oldest, bytes_before - self.bytes_in_flight());
             }
             self.progress.on_round_trip(newest, sample);
             self.health.rtt = Some(Rtt::with(self.health.rtt, sample));

@@ -27,6 +27,20 @@ impl Pace {
     }
 }
 
+/// A measurement of a link's [`Pace`].
+///
+/// The neighbor's reports and acknowledgements wait behind its own long packets. Meanwhile, a frame may have arrived long ago,
+/// or may still be on its way. So a link is slow only by its `best` pace, and fast only by its `worst`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Measured {
+    pub(crate) best: Pace,
+    pub(crate) worst: Pace,
+}
+
+/// The best pace counts this part of the time in which no answer could arrive. With none of it, a slow member that keeps
+/// sending would never prove slow.
+const BLIND_PART: u32 = 8;
+
 /// The frame that a link is carrying.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Oldest {
@@ -36,27 +50,55 @@ pub(crate) struct Oldest {
     pub(crate) bytes: usize,
 }
 
+/// The last long packet in one direction.
+#[derive(Debug, Default)]
+struct Packet {
+    /// When it was first reported, and when last.
+    began: Instant,
+    advanced: Option<Instant>,
+    arrived: usize,
+}
+
+impl Packet {
+    fn on_report(&mut self, now: Instant, arrived: usize) {
+        if self.advanced.is_none() || arrived <= self.arrived {
+            self.began = now;
+        }
+        (self.advanced, self.arrived) = (Some(now), arrived);
+    }
+
+    /// The last progress that counts if only packets count that began up to `end`.
+    fn last_progress(&self, end: Instant) -> Option<Instant> {
+        if self.began <= end { self.advanced } else { Some(end) }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// When a long packet last advanced, in either direction.
-    advanced: Option<Instant>,
+    inbound: Packet,
+    outbound: Packet,
     /// Since when packets have advanced without a longer pause than [`STALL_MAX`].
     advancing_since: Instant,
-    /// When the neighbor last reported that a packet from this node was advancing.
-    reported: Option<Instant>,
     /// How much of its time the oldest frame in flight has lost to the node's other links, with which it
     /// shares the node's bandwidth.
     yielded: Duration,
+    /// How much of that frame's time the neighbor's long packets have taken.
+    blind: Duration,
     /// The pace of the last acknowledged frame that had [`BULK_BYTES`].
-    pace: Option<Pace>,
+    pace: Option<Measured>,
     /// The shortest round trip that no long packet has held up.
     round_trip: Option<Duration>,
 }
 
 impl Progress {
+    /// When a long packet last advanced, in either direction.
+    fn advanced(&self) -> Option<Instant> {
+        self.inbound.advanced.max(self.outbound.advanced)
+    }
+
     /// The answer to a frame that was sent then has taken this long.
     pub(super) fn on_round_trip(&mut self, sent: Instant, sample: Duration) {
-        if self.advanced < Some(sent) {
+        if self.advanced() < Some(sent) {
             self.round_trip = Some(self.round_trip.map_or(sample, |shortest| shortest.min(sample)));
         }
     }
@@ -64,37 +106,62 @@ impl Progress {
 
 impl Link {
     /// A long packet from the neighbor has advanced.
-    pub(crate) fn on_arriving(&mut self, now: Instant) {
-        if self.progress.advanced.is_none_or(|at| now - at > STALL_MAX) {
+    pub(crate) fn on_arriving(&mut self, now: Instant, arrived: usize) {
+        self.progress.blind += self.time_since_progress(now);
+        self.on_progress(now);
+        self.progress.inbound.on_report(now, arrived);
+    }
+
+    /// How long the oldest frame has been on its way since the link's last progress.
+    fn time_since_progress(&self, now: Instant) -> Duration {
+        let Some(Oldest { since, .. }) = self.oldest_frame() else { return Duration::ZERO };
+        now - since.max(self.progress.advanced().unwrap_or(since))
+    }
+
+    fn on_progress(&mut self, now: Instant) {
+        if self.progress.advanced().is_none_or(|at| now - at > STALL_MAX) {
             self.progress.advancing_since = now;
         }
-        (self.progress.advanced, self.health.heard) = (Some(now), now);
+        self.health.heard = now;
     }
 
     /// For how long packets on the link have been advancing, up to their last progress.
     pub(crate) fn time_advancing(&self) -> Duration {
-        self.progress.advanced.unwrap_or_default() - self.progress.advancing_since
+        self.progress.advanced().unwrap_or_default() - self.progress.advancing_since
     }
 
     /// A long packet to the neighbor has advanced. So have packets on `others` further links of this node.
-    pub(crate) fn on_reported(&mut self, now: Instant, others: u32) {
-        if let Some(Oldest { since, .. }) = self.oldest_frame() {
-            let time = now - since.max(self.progress.reported.unwrap_or(since));
-            self.progress.yielded += time / (others + 1) * others;
-        }
-        self.progress.reported = Some(now);
-        self.on_arriving(now);
+    pub(crate) fn on_reported(&mut self, now: Instant, arrived: usize, others: u32) {
+        self.progress.yielded += self.time_since_progress(now) / (others + 1) * others;
+        self.on_progress(now);
+        self.progress.outbound.on_report(now, arrived);
+    }
+
+    /// When the neighbor last reported a long packet from this node, and how many of its bytes had arrived.
+    pub(crate) fn last_report(&self) -> Option<(Instant, usize)> {
+        Some((self.progress.outbound.advanced?, self.progress.outbound.arrived))
+    }
+
+    /// Whether a long packet has advanced within this time, in either direction.
+    pub(crate) fn is_slow(&self, now: Instant, within: Duration) -> bool {
+        self.progress.advanced().is_some_and(|at| now - at < within)
     }
 
     /// Whether values are in flight, and the neighbor has reported their progress within this time.
-    pub(crate) fn is_advancing(&self, now: Instant, within: Duration) -> bool {
-        self.oldest_frame().is_some() && self.progress.reported.is_some_and(|at| now - at < within)
+    pub(crate) fn is_sending_slowly(&self, now: Instant, within: Duration) -> bool {
+        let reported = self.progress.outbound.advanced;
+        self.oldest_frame().is_some() && reported.is_some_and(|at| now - at < within)
     }
 
-    /// The last progress that counts for a frame which has awaited its answer since then. The frame may be lost
-    /// while other packets advance, so their progress counts only for a while.
+    /// The last progress that counts for a frame which has awaited its answer since then. One packet may take any time. But
+    /// the frame may be lost while packet after packet advances, so those that begin much later don't count.
     pub(super) fn last_progress(&self, since: Instant) -> Instant {
-        self.progress.advanced.map_or(since, |at| at.clamp(since, since + POSTPONED_MAX))
+        let end = since.max(self.health.answered.unwrap_or_default()) + POSTPONED_MAX;
+        let Progress { inbound, outbound, .. } = &self.progress;
+        inbound
+            .last_progress(end)
+            .max(outbound.last_progress(end))
+            .map_or(since, |at| at.max(since))
     }
 
     /// When the progress of long packets no longer excuses such a frame.
@@ -119,20 +186,26 @@ impl Link {
     }
 
     /// The pace at which the link has last carried bulk data.
-    pub(crate) fn last_pace(&self) -> Option<Pace> {
+    pub(crate) fn last_pace(&self) -> Option<Measured> {
         self.progress.pace
     }
 
-    /// The pace of `bytes` that have been on their way since then, if they arrive now.
-    pub(crate) fn pace_until(&self, now: Instant, since: Instant, bytes: usize) -> Pace {
-        Pace::of(bytes, (now - since).saturating_sub(self.progress.yielded))
+    /// The pace of `bytes` from this frame on, if they arrive now.
+    pub(crate) fn pace_until(&self, now: Instant, frame: Oldest, bytes: usize) -> Measured {
+        let Progress { yielded, blind, ref inbound, .. } = self.progress;
+        let best = (now - frame.since).saturating_sub(yielded + blind - blind / BLIND_PART);
+        // Answers that have waited arrive together, so the previous answer doesn't show when this frame's turn began.
+        let has_waited = inbound.advanced > Some(frame.sent);
+        let worst =
+            (now - if has_waited { frame.sent } else { frame.since }).saturating_sub(yielded);
+        Measured { best: Pace::of(bytes, best), worst: Pace::of(bytes, worst) }
     }
 
-    /// Measures the pace when the neighbor acknowledges `bytes` that have been on their way since then.
-    pub(super) fn on_carried(&mut self, now: Instant, since: Instant, bytes: usize) {
+    /// Measures the pace when the neighbor acknowledges `bytes` from this frame on.
+    pub(super) fn on_carried(&mut self, now: Instant, frame: Oldest, bytes: usize) {
         if bytes >= BULK_BYTES {
-            self.progress.pace = Some(self.pace_until(now, since, bytes));
+            self.progress.pace = Some(self.pace_until(now, frame, bytes));
         }
-        self.progress.yielded = Duration::ZERO;
+        (self.progress.yielded, self.progress.blind) = Default::default();
     }
 }

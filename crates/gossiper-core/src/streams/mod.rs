@@ -166,6 +166,13 @@ impl Streams {
         self.get((id.origin, id.incarnation))?.find(u32::try_from(id.sequence).ok()?)
     }
 
+    /// Whether the node has never held a rumor.
+    pub(crate) fn lacks(&self, id: RumorId) -> bool {
+        let RumorId { origin, incarnation, sequence } = id;
+        let beyond = Vec::from([(sequence, sequence)]);
+        !self.missing(&StreamDigest { origin, incarnation, upto: 0, beyond }).beyond.is_empty()
+    }
+
     /// Forgets a rumor, but not that the node has held it.
     pub(crate) fn forget(&mut self, name: Name) {
         self.list[name.stream as usize].forget(name.sequence);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use gossiper_core::{
     Acked, Config, Frame, Input, Instant, Message, NodeId, Notice, Output, Payload, Rumor, RumorId,
-    StreamDigest, Unfinished, Zone, Zones,
+    StreamDigest, Topology, Unfinished, Zone, Zones,
 };
 
 use crate::support::bench::{Bench, agreeing_answer, framed, payload, rumor};
@@ -57,6 +57,13 @@ impl Dialogue {
     pub(crate) fn in_star(me: u64, members: u64, config: Config) -> Self {
         let mut node = Self::new(Bench::on_computed_tree(me, members, config));
         node.wait(1_000);
+        node
+    }
+
+    /// Node 0 of two that [keep](keeping) their payloads. Unlike in a star of two, large values have trees of their own.
+    pub(crate) fn in_pair() -> Self {
+        let mut node = Self::in_star(0, 2, keeping());
+        node.give(Input::Topology(Topology::computed(NodeId(0))));
         node
     }
 

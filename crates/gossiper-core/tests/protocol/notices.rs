@@ -55,6 +55,8 @@ fn notice() -> impl Strategy<Value = Notice> {
         4 => prop_oneof![size(), Just(usize::MAX)].prop_map(|arrived| Notice::Arriving { arrived }),
         1 => Just(Notice::Coming),
         1 => Just(Notice::Waiting),
+        2 => (rumors(), rumors()).prop_map(|(pushed, repaired)| Notice::UnderWay { pushed, repaired }),
+        2 => (rumors(), rumors()).prop_map(|(pushed, repaired)| Notice::Awaiting { pushed, repaired }),
         2 => (anyone(), rumors(), pace).prop_map(|(to, rumors, pace)| Notice::Slow { to, rumors, pace }),
         2 => (anyone(), rumors()).prop_map(|(to, rumors)| Notice::Served { to, rumors }),
     ]
@@ -180,20 +182,9 @@ fn a_node_keeps_nothing_about_the_packets_and_notices_of_peers_that_have_left() 
         node.handle(now, Input::Unreachable(peer), outbox);
         node.on_arriving(now, peer, Unfinished { arrived: 1, len: MEGABYTE }, outbox);
         node.on_notice(now, peer, Notice::Arriving { arrived: 1 }, outbox);
-        node.on_notice(now, peer, Notice::Waiting, outbox);
+        let (pushed, repaired) = (vec![id(1, 1)], Vec::new());
+        node.on_notice(now, peer, Notice::Awaiting { pushed, repaired }, outbox);
         node.handle(now, Input::PeerDown(peer), outbox);
     });
     assert!(bytes < 1_000, "{bytes} bytes");
-}
-
-#[test]
-fn frequent_rounds_take_no_more_memory_as_time_passes() {
-    // At the short interval, the node keeps only some rounds. At the long one, it forgets the old rounds.
-    for interval_ms in [10, 1_000] {
-        let gossip_interval = Duration::from_millis(interval_ms);
-        let bytes = growth(Config { gossip_interval, ..keeping() }, 500, |node, number, outbox| {
-            node.handle(Instant::START + gossip_interval * number as u32, Input::Wakeup, outbox);
-        });
-        assert!(bytes < 1_000, "{bytes} bytes at an interval of {interval_ms} ms");
-    }
 }

@@ -1,8 +1,11 @@
 //! While a long packet advances on a link, no acknowledgement is overdue there.
 
-use gossiper_core::{NodeId, Notice, POSTPONED_MAX, Unfinished};
+use gossiper_core::{NodeId, Notice, POSTPONED_MAX, Payload, Unfinished};
 
-use crate::dialogue::{ARRIVING, Dialogue, Sent, keeping, times};
+use crate::dialogue::{
+    ARRIVING, Dialogue, Sent, id, keeping, push_kept, sequences, showing, sign_of_life, stream,
+    times,
+};
 use crate::trees::SMALL;
 
 /// The smallest packet that counts as bulk data.
@@ -115,6 +118,62 @@ fn steady_progress_postpones_the_retry_of_a_lost_frame_only_for_a_bounded_time()
 }
 
 #[test]
+fn one_packet_that_keeps_growing_is_never_overdue_in_either_direction() {
+    let reports: [fn(&mut Dialogue, usize); 2] = [
+        |hub, arrived| hub.receive_notice(1, Notice::Arriving { arrived }),
+        |hub, arrived| hub.report_arriving(1, 2 * arrived),
+    ];
+    for report in reports {
+        let mut hub = sending(MEGABYTE);
+        for arrived in 1..400 {
+            hub.expect_silence_for(250);
+            report(&mut hub, arrived);
+        }
+        assert_eq!(time_to_bypass(&mut hub), 1_500);
+    }
+}
+
+#[test]
+fn a_neighbor_whose_last_frame_has_crossed_steady_values_is_bypassed_after_two_time_outs() {
+    for me in [0, 1] {
+        let mut node = Dialogue::in_star(me, 2, keeping());
+        let start = node.now();
+        for turn in 0..200 {
+            node.add_kept(1, SMALL);
+            node.wait(20);
+            if turn == 0 {
+                node.receive(1 - me, sign_of_life());
+            }
+        }
+        assert_eq!(node.failures[0].0 - start, 260 + 2 * 500, "node {me}");
+    }
+}
+
+#[test]
+fn a_suspect_that_is_back_gets_a_digest_at_once() {
+    let mut hub = sending(SMALL);
+    hub.wait(600);
+    let probe = hub.take_if(Sent::has_digest).pop().expect("the hub probes its suspect");
+    hub.acknowledge(&probe);
+    assert_eq!(times(&hub.take_if(Sent::has_digest)), [hub.now()]);
+}
+
+#[test]
+fn a_staged_value_leaves_only_when_the_host_releases_it_and_holds_up_no_other() {
+    let mut hub = Dialogue::in_star(0, 3, keeping());
+    hub.bench.call(|node, now, outbox| node.stage(now, &Payload::kept(SMALL), outbox));
+    hub.receive(1, push_kept(&[id(1, 7)], SMALL));
+    let forward = hub.take_one();
+    hub.acknowledge(&forward);
+    hub.receive(2, showing([stream(1, 7)]));
+    hub.wait_in_agreement(5_000);
+    assert_eq!((forward.sequences(), sequences(&hub.take())), (vec![7], vec![]));
+    hub.bench.node.release(1);
+    hub.wait(0);
+    assert_eq!(sequences(&hub.take()), [1, 1]);
+}
+
+#[test]
 fn the_sender_of_a_long_packet_hears_of_its_progress_even_without_a_link() {
     let mut leaf = Dialogue::in_star(1, 3, keeping());
     leaf.report_arriving(0, SMALL);
@@ -143,11 +202,12 @@ fn a_notice_waits_in_the_outbox_like_an_output() {
 #[test]
 fn a_neighbor_hears_that_its_values_wait_for_an_acknowledgement_behind_its_own_bulk_data() {
     // The first megabyte fills the link, so only a second one waits.
-    for (values, len, is_told) in [(2, BULK, true), (2, BULK - 1, false), (1, BULK, false)] {
-        let mut hub = Dialogue::in_star(0, 2, keeping());
+    for (values, is_told) in [(2, true), (1, false)] {
+        let mut hub = Dialogue::in_pair();
         hub.add_kept(values, MEGABYTE);
-        hub.report_arriving(1, len);
+        hub.wait(100);
+        hub.report_arriving(1, BULK);
         let notices = hub.bench.take_notices();
-        assert_eq!(notices.contains(&(1, Notice::Coming)), is_told, "{values} values, {len} bytes");
+        assert_eq!(notices.contains(&(1, Notice::Coming)), is_told, "{values} values");
     }
 }

@@ -11,6 +11,7 @@ use crate::dialogue::{
     ARRIVING, Dialogue, Sent, acknowledging, id, keeping, push_kept, receivers, sequences, unlinked,
 };
 use crate::progress::{BULK, MEGABYTE};
+use crate::support::bench::agreeing_answer;
 use crate::trees::{LARGE, SMALL};
 
 pub(crate) fn served(to: u64, sequence: u64) -> Notice {
@@ -81,10 +82,56 @@ fn relaying(size: usize) -> (Dialogue, Vec<Sent>) {
 }
 
 #[test]
-fn a_sender_serves_the_children_of_its_only_slow_receiver_after_one_time_out() {
+fn a_sender_without_a_measurement_tries_one_child_after_a_time_out_and_then_the_others() {
     let mut origin = measured(&[]);
-    assert_eq!(reliefs(&mut origin, MEGABYTE), [(1, 500), (3, 500)]);
-    assert_eq!(relief_notices(&mut origin), [(2, served(1, 1)), (2, served(3, 1))]);
+    origin.add_kept(1, MEGABYTE);
+    origin.wait_sending_to(400, &[2]);
+    assert_eq!(pushed_to(&mut origin), [2]);
+    origin.wait_sending_to(400, &[2]);
+    let first_try = origin.take_if(Sent::has_rumors).remove(0);
+    assert_eq!(relief_notices(&mut origin), [(2, served(1, 1))]);
+    origin.acknowledge(&first_try);
+    origin.wait_sending_to(100, &[2]);
+    assert_eq!(relief_notices(&mut origin), [(2, served(3, 1))]);
+}
+
+#[test]
+fn a_sender_serves_a_queue_of_any_length_once() {
+    // Each value has two children, so the node can't remember all these deliveries.
+    const VALUES: usize = 9_000;
+    let mut origin = measured(&[100; 3]);
+    let answer = |sent: &Sent| (sent.to != 2).then(|| agreeing_answer(&sent.frame));
+    for _ in 0..VALUES / 10 {
+        origin.add_kept(10, BULK);
+        let pushes = origin.take_if(|sent| sent.to != 2);
+        pushes.iter().for_each(|push| origin.acknowledge(push));
+        origin.wait_answering(0, answer);
+    }
+    for _ in 0..20 {
+        origin.wait_answering(100, answer);
+        origin.receive_notice(2, ARRIVING);
+    }
+    let served = relief_notices(&mut origin).into_iter().map(|(_, notice)| match notice {
+        Notice::Served { rumors, .. } => rumors.len(),
+        _ => panic!("{notice:?}"),
+    });
+    assert_eq!(Vec::from_iter(served), [VALUES / 3; 2]);
+}
+
+#[test]
+fn a_relay_does_not_seem_slow_because_its_answers_wait_behind_its_own_long_packet() {
+    for (blind_ms, expected) in [(3_000, vec![]), (20_000, vec![1, 3])] {
+        let mut origin = measured(&[1_000; 3]);
+        origin.add_kept(1, MEGABYTE);
+        origin.wait_sending_to(1_000, &[2]);
+        for arrived in 1..=blind_ms / 100 {
+            origin.wait(100);
+            origin.report_arriving(2, 2 * arrived);
+        }
+        origin.take();
+        origin.receive_notice(2, ARRIVING);
+        assert_eq!(pushed_to(&mut origin), expected, "after {blind_ms} ms");
+    }
 }
 
 #[test]
@@ -111,8 +158,9 @@ fn equally_slow_links_cause_no_relief() {
 #[test]
 fn a_relay_that_was_slow_before_is_relieved_at_its_first_report_if_the_value_will_take_a_time_out()
 {
-    assert_eq!(reliefs(&mut measured(&[2_000, 100, 100]), MEGABYTE / 4), [(1, 100), (3, 100)]);
-    assert_eq!(reliefs(&mut measured(&[2_000, 100, 100]), MEGABYTE / 5), [(1, 500), (3, 500)]);
+    // The relay's own packets have filled that time, so an eighth of it counts: 2 s for a megabyte.
+    assert_eq!(reliefs(&mut measured(&[16_000, 100, 100]), MEGABYTE / 4), [(1, 100), (3, 100)]);
+    assert_eq!(reliefs(&mut measured(&[16_000, 100, 100]), MEGABYTE / 5), [(1, 500), (3, 500)]);
 }
 
 #[test]
@@ -248,7 +296,8 @@ fn the_pace_leaves_out_the_time_that_the_relays_other_links_have_taken() {
         Notice::Slow { pace, .. } => pace.as_millis(),
         _ => panic!("{notice:?}"),
     });
-    assert_eq!(Vec::from_iter(paces), [200; 3]);
+    // The other two children have last reported at 500 ms.
+    assert_eq!(Vec::from_iter(paces), [200, 166, 166]);
     // The next value has the bandwidth for itself.
     pushes.iter().for_each(|push| relay.acknowledge(push));
     [1, 4].into_iter().for_each(|child| relay.receive_notice(0, served(child, 5)));

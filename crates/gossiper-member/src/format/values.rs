@@ -73,6 +73,9 @@ pub struct Fetch {
     pub bytes: u64,
     /// The sender's coverage. Only the request for part 0 has it.
     pub coverage: Vec<StreamDigest>,
+    /// Large messages that are visibly on their way to the sender. The receiver doesn't answer while one of them decides a
+    /// key, because the batch would bring it again. Versions up to 0.12 skip the field.
+    pub awaited: Vec<RumorId>,
 }
 
 /// Changes that decide keys at the sender, and that the receiver's coverage lacks.

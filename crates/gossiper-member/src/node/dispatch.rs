@@ -145,6 +145,8 @@ impl Node {
         // Members can move without an event.
         self.roster.invalidate();
         self.disk.tick(cx);
+        let arriving = cx.core.awaited_bulk(cx.core_now());
+        cx.batch.tasks.extend((!arriving.is_empty()).then_some(Task::Await(arriving)));
         self.values.tick(cx);
         self.repair.tick(cx);
         self.predecessors.fetch(cx);

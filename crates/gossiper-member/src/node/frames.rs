@@ -162,7 +162,7 @@ impl Frames {
         // The peer paces its history by these requests, so none of it piles up before the disk.
         let waits = last_own.is_some_and(|place| !cx.log.is_stored(place))
             || asks_for_history && cx.batch.bytes() > 0;
-        let is_digest = frame.streams.is_some() && cx.peers.can_relieve_relays();
+        let is_digest = frame.streams.is_some() && cx.peers.takes_shortcuts(to);
         let notice = is_digest.then(|| cx.core.notice_before_digest(cx.core_now(), to)).flatten();
         for packet in
             notice.map(Packet::Notice).into_iter().chain([Packet::Frame { frame, records }])

@@ -73,12 +73,6 @@ impl Peers {
         self.get(number).is_some_and(|peer| peer.takes_shortcuts)
     }
 
-    /// Whether a slow relay would be relieved. That needs notices from the relay to the publisher, whichever
-    /// members those are.
-    pub(super) fn can_relieve_relays(&self) -> bool {
-        !self.is_sparse && self.connected().all(|(_, peer)| peer.takes_shortcuts)
-    }
-
     /// The peer that has just connected is [older](Connection::Older), or even outdated.
     pub(super) fn set_older(&mut self, number: NodeId) {
         if let Some(peer) =

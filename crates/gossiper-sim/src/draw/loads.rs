@@ -117,7 +117,8 @@ impl Draw {
         let other = (one + 1 + self.below(machines - 1)) % machines;
         self.scenario.calm_at_ms += 40_000;
         self.add(BEGIN_MS - 1_000, self.scenario.calm_at_ms, one, What::CutLink(other as u8));
-        self.scenario.bounds.delay = Some(Bound { percent: 1_000, plus: 30_000 });
+        // Each relay on a value's way shares its link among its children.
+        self.scenario.bounds.delay = Some(Bound { percent: 200 * machines as u32, plus: 30_000 });
     }
 
     /// A machine has a write of its own while its disk stalls. The flags of the other machines don't wait for that disk.

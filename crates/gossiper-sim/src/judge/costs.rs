@@ -43,8 +43,9 @@ impl Judge<'_> {
     ) {
         let share = self.outcome.budgets.0.entry(name).or_default();
         *share = (used * 100 / budget.max(1)).max(*share);
-        // Evicted messages are lost, which is more than a cost.
-        let factor = if guarantee == Guarantee::Frugal { 1 } else { BUDGETS_MAX };
+        // Evicted messages are lost, which is more than a cost. And without incidents, nothing excuses another copy.
+        let factor =
+            if matches!(guarantee, Guarantee::Frugal | Guarantee::Lean) { 1 } else { BUDGETS_MAX };
         self.check(guarantee, used <= factor * budget, &what);
         self.count(guarantee, Effect::OverBudget, used <= budget, what);
     }
@@ -75,6 +76,9 @@ impl Judge<'_> {
         let messages = self.total("messages") + self.act_messages();
         let steps = machines * (seconds + messages) + 4 * self.total("connections");
         let bytes = steps * (500 + 40 * self.streams(|_| true).min(300)) + 40 * names * lists;
+        // While messages cross a slow link, both ends report their progress several times per second.
+        let bytes =
+            bytes + if self.scenario.limits_rates() { traffic.message_bytes / 20 } else { 0 };
         self.spend(
             Guarantee::Quiet,
             "other bytes sent",

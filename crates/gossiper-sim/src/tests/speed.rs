@@ -6,16 +6,16 @@ use super::{CASES, play_sabotaged};
 use crate::*;
 
 /// By then, the cluster has formed, and knows its round trips.
-const BEGIN_MS: u64 = 10_000;
-const FAST_KBIT: u64 = 1_000_000;
+pub(super) const BEGIN_MS: u64 = 10_000;
+pub(super) const FAST_KBIT: u64 = 1_000_000;
 
 /// A link with this rate in both directions. Two of them have this round trip.
-fn link(kbit: u64, round_trip_ms: u32) -> Link {
+pub(super) fn link(kbit: u64, round_trip_ms: u32) -> Link {
     Link { up_kbit: kbit, down_kbit: kbit, delay_ms: round_trip_ms / 4 }
 }
 
 /// An idle cluster. Machine 0 is the oldest, and so the hub.
-fn cluster(links: Vec<Link>) -> Scenario {
+pub(super) fn cluster(links: Vec<Link>) -> Scenario {
     Scenario {
         machines: vec![Kind::Plain; links.len()],
         links,
@@ -26,7 +26,7 @@ fn cluster(links: Vec<Link>) -> Scenario {
 }
 
 /// Sets a new key, and lets the run last until then.
-fn put(scenario: &mut Scenario, at_ms: u64, machine: usize, bytes: usize) {
+pub(super) fn put(scenario: &mut Scenario, at_ms: u64, machine: usize, bytes: usize) {
     scenario.acts.push(Act { at_ms, machine, does: Does::Fill(1, bytes) });
     scenario.acts.sort_by_key(|act| act.at_ms);
     scenario.calm_at_ms = scenario.calm_at_ms.max(at_ms);
@@ -120,7 +120,7 @@ fn failed_hub(nodes: usize, round_trip_ms: u32, bytes: usize, what: What) -> Sce
 }
 
 /// Plays a scenario with bounds, and returns what it has broken.
-fn findings(name: &str, scenario: &Scenario) -> Vec<String> {
+pub(super) fn findings(name: &str, scenario: &Scenario) -> Vec<String> {
     let outcome = play(scenario);
     outcome.figures.values().for_each(|figure| println!("{name}: {figure}"));
     let Bounds { delay, bytes, values, .. } = scenario.bounds;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use gossiper_core::{NodeId, Notice};
+use gossiper_core::{NodeId, Notice, RumorId};
 
-use super::parts::{put_numbers, take_each, take_numbers};
-use super::{NOTICE, RUMORS_MAX};
+use super::NOTICE;
+use super::parts::{put_numbers, take_each, take_ids, take_numbers};
 use crate::format::fields::{Malformed, Reader, put_ids};
 
 const ARRIVING: u64 = 1;
@@ -13,9 +13,11 @@ const COMING: u64 = 2;
 const WAITING: u64 = 3;
 const SLOW: u64 = 4;
 const SERVED: u64 = 5;
+const UNDER_WAY: u64 = 6;
 
-/// The tag of the ids.
+/// The tags of the ids.
 const RUMORS: u64 = 4;
+const REPAIRED: u64 = 5;
 
 pub(super) fn put(out: &mut Vec<u8>, notice: &Notice) {
     match notice {
@@ -30,25 +32,31 @@ pub(super) fn put(out: &mut Vec<u8>, notice: &Notice) {
             put_numbers(out, NOTICE, [SERVED, to.0]);
             put_ids(out, RUMORS, rumors);
         }
+        Notice::UnderWay { pushed, repaired } => put_names(out, UNDER_WAY, pushed, repaired),
+        // Version 0.12 skips the ids, and leaves out all recent large rumors.
+        Notice::Awaiting { pushed, repaired } => put_names(out, WAITING, pushed, repaired),
         _ => unreachable!("the core has the same version as this crate"),
     }
+}
+
+fn put_names(out: &mut Vec<u8>, kind: u64, pushed: &[RumorId], repaired: &[RumorId]) {
+    put_numbers(out, NOTICE, [kind]);
+    put_ids(out, RUMORS, pushed);
+    put_ids(out, REPAIRED, repaired);
 }
 
 /// Returns `None` for a kind that only newer versions know.
 pub(super) fn take(reader: Reader) -> Result<Option<Notice>, Malformed> {
     let [kind, to, amount] = take_numbers(reader.clone())?;
     let (to, pace) = (NodeId(to), Duration::from_micros(amount));
-    let ids = take_each(reader, RUMORS, Ok)?.pop();
-    let mut rumors = Vec::new();
-    if let Some(mut ids) = ids {
-        while !ids.is_empty() && rumors.len() < RUMORS_MAX {
-            rumors.push(ids.id()?);
-        }
-    }
+    let ids = |tag| Ok(take_each(reader.clone(), tag, take_ids)?.pop().unwrap_or_default());
+    let (rumors, repaired) = (ids(RUMORS)?, ids(REPAIRED)?);
     Ok(Some(match kind {
         ARRIVING => Notice::Arriving { arrived: amount as usize },
         COMING => Notice::Coming,
-        WAITING => Notice::Waiting,
+        WAITING if rumors.is_empty() && repaired.is_empty() => Notice::Waiting,
+        WAITING => Notice::Awaiting { pushed: rumors, repaired },
+        UNDER_WAY => Notice::UnderWay { pushed: rumors, repaired },
         SLOW => Notice::Slow { to, rumors, pace },
         SERVED => Notice::Served { to, rumors },
         _ => return Ok(None),

@@ -126,3 +126,12 @@ pub(crate) fn take_digest(mut reader: Reader) -> Result<Vec<StreamDigest>, Malfo
     }
     Ok(streams)
 }
+
+/// Reads a field that [`put_ids`](crate::format::fields::put_ids) has written, up to [`RUMORS_MAX`](super::RUMORS_MAX) ids.
+pub(super) fn take_ids(mut reader: Reader) -> Result<Vec<gossiper_core::RumorId>, Malformed> {
+    let mut ids = Vec::new();
+    while !reader.is_empty() && ids.len() < super::RUMORS_MAX {
+        ids.push(reader.id()?);
+    }
+    Ok(ids)
+}

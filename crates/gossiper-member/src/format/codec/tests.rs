@@ -175,7 +175,7 @@ fn packet() -> impl Strategy<Value = Packet> {
         1 => (any::<[u64; 2]>(), vec(name(), 0..3), 0..5_usize).prop_map(|([to, micros], rumors, kind)| {
             let (to, pace) = (NodeId(to), Duration::from_micros(micros));
             let slow = Notice::Slow { to, rumors: rumors.clone(), pace };
-            let all = [Notice::Arriving { arrived: 70_000 }, Notice::Coming, Notice::Waiting, slow, Notice::Served { to, rumors }];
+            let all = [Notice::Arriving { arrived: 70_000 }, Notice::Coming, Notice::Waiting, slow, Notice::UnderWay { pushed: rumors.clone(), repaired: Vec::new() }, Notice::Awaiting { pushed: Vec::new(), repaired: [&rumors[..], &[RumorId { origin: to, incarnation: 1, sequence: 1 }]].concat() }, Notice::Served { to, rumors }];
             Packet::Notice(all[kind].clone())
         }),
         1 => (any::<(u64, u64)>(), name()).prop_map(|(number, id)| {

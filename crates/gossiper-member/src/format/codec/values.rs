@@ -3,7 +3,9 @@
 use gossiper_core::{NodeId, RumorId};
 
 use super::RUMORS_MAX;
+use super::parts::take_ids;
 use super::parts::{put_digest, take_digest};
+use crate::format::fields::put_ids;
 use crate::format::fields::{
     Field, Malformed, Reader, put, put_bytes, put_list, put_number, put_with,
 };
@@ -31,6 +33,7 @@ mod tag {
     pub(super) const IS_JOINING: u64 = 6;
     pub(super) const MEMBERS: u64 = 7;
     pub(super) const ROLL: u64 = 8;
+    pub(super) const AWAITED: u64 = 9;
 }
 
 /// The tags of the fields in a [`Roll`].
@@ -58,10 +61,13 @@ pub(super) fn put_exchange(out: &mut Vec<u8>, exchange: &Exchange) {
                 put_with(out, tag::ROLL, |out| put_roll(out, roll));
             }
         }
-        Exchange::Fetch(Fetch { query, number, bytes, coverage }) => {
+        Exchange::Fetch(Fetch { query, number, bytes, coverage, awaited }) => {
             put_step(out, step::FETCH, *query, *number);
             put(out, tag::BYTES, *bytes);
             put_with(out, tag::COVERAGE, |out| put_digest(out, coverage));
+            if !awaited.is_empty() {
+                put_ids(out, tag::AWAITED, awaited);
+            }
         }
         Exchange::Part(Part { query, number, changes, is_last, coverage }) => {
             put_step(out, step::PART, *query, *number);
@@ -130,6 +136,7 @@ fn put_changes(out: &mut Vec<u8>, changes: &[Change]) {
 pub(super) fn take_exchange(mut reader: Reader) -> Result<Option<Exchange>, Malformed> {
     let step = reader.number()?;
     let (mut offer, mut number, mut bytes, mut is_last) = (Offer::default(), 0, 0, false);
+    let mut awaited = Vec::new();
     while reader.0.first().is_some_and(|&next| next != tag::CHANGES) {
         match reader.field()? {
             Field::Number(tag::QUERY, query) => offer.query = Some(query),
@@ -139,6 +146,7 @@ pub(super) fn take_exchange(mut reader: Reader) -> Result<Option<Exchange>, Malf
             Field::Number(tag::IS_LAST, flag) => is_last = flag != 0,
             Field::Number(tag::IS_JOINING, flag) => offer.is_joining = flag != 0,
             Field::Number(tag::MEMBERS, members) => offer.members = members,
+            Field::Bytes(tag::AWAITED, ids) => awaited = take_ids(ids)?,
             Field::Bytes(tag::ROLL, roll) => offer.roll = Some(take_roll(roll)?),
             _ => {}
         }
@@ -147,9 +155,13 @@ pub(super) fn take_exchange(mut reader: Reader) -> Result<Option<Exchange>, Malf
     Ok(Some(match step {
         step::ASK => Exchange::Ask { query: query? },
         step::OFFER => Exchange::Offer(offer),
-        step::FETCH => {
-            Exchange::Fetch(Fetch { query: query?, number, bytes, coverage: offer.coverage })
-        }
+        step::FETCH => Exchange::Fetch(Fetch {
+            query: query?,
+            number,
+            bytes,
+            coverage: offer.coverage,
+            awaited,
+        }),
         step::PART => {
             reader.number()?;
             let (changes, coverage) = (take_changes(reader)?, offer.coverage);
@@ -213,7 +225,13 @@ mod tests {
                     seeds: vec![1, u64::MAX],
                 }),
             }),
-            Exchange::Fetch(Fetch { query: 7, number: 0, bytes: 1 << 20, coverage: coverage() }),
+            Exchange::Fetch(Fetch {
+                query: 7,
+                number: 0,
+                bytes: 1 << 20,
+                coverage: coverage(),
+                awaited: vec![RumorId { origin: NodeId(3), incarnation: 5, sequence: 8 }],
+            }),
             Exchange::Part(Part {
                 query: 7,
                 number: 2,

@@ -147,6 +147,19 @@ impl Log {
         Checkpoint { position: index.last_position(), coverage: index.coverage_digests() }
     }
 
+    /// Whether the message at this place in the core decides a key, so that an [`Export`] has it.
+    pub fn decides(&self, place: usize) -> bool {
+        let index = self.lock();
+        let Some(offset) = index.messages.offset(place) else { return false };
+        let Some(&position) = index.messages.positions(&[offset]).first() else { return false };
+        let before = Position(position.0 - 1);
+        let topics = index.topics.active_after(before).take(STEPS_MAX);
+        topics.filter_map(|name| index.topics.get(name)).any(|topic| {
+            let next = topic.deciding_after(before, &index.messages).next();
+            next.is_some_and(|(deciding, ..)| deciding == position)
+        })
+    }
+
     /// Reads the records of a part. This can wait for the disk.
     ///
     /// A change that is gone by now has been replaced, by a newer one or by its original. The batch then goes

@@ -65,6 +65,8 @@ pub enum Task {
     Wait,
     /// The node briefly asks for no history, so hidden messages may have to wait a little longer.
     Pause,
+    /// These messages are visibly arriving, so their publishers' later messages go on waiting.
+    Await(Vec<RumorId>),
     /// Sync all messages, including the hidden ones.
     StoreHidden,
     /// Later positions belong to the [epoch](crate::format::epochs) with this number.
@@ -221,10 +223,9 @@ impl Committer {
             is_news
         });
         batch.must_sync = batch.notes.len() + batch.publishers.len() > 0
-            || batch
-                .tasks
-                .iter()
-                .any(|task| !matches!(task, Task::Add(..) | Task::Wait | Task::Pause));
+            || batch.tasks.iter().any(|task| {
+                !matches!(task, Task::Add(..) | Task::Wait | Task::Pause | Task::Await(_))
+            });
         batch.published = batch.publishers.iter().map(|&(id, _)| id).collect();
         let publishers = mem::take(&mut batch.publishers).into_iter();
         let publishers = publishers.map(|(id, publisher)| (batch.number, id, publisher));

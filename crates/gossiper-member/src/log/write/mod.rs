@@ -159,6 +159,7 @@ impl Writer {
             Task::Notice => self.miss(),
             Task::Wait => self.order.wait(now),
             Task::Pause => self.order.pause(now),
+            Task::Await(ids) => ids.into_iter().for_each(|id| self.order.on_arriving(id, now)),
             Task::StoreHidden => self.store_hidden(),
             Task::Epoch(number) => self.begin_epoch(Epochs::clone(&self.log.end().0), number),
             Task::Drop(stream) => {

@@ -170,6 +170,13 @@ impl ReorderBuffer {
         self.waited_since = Some(now);
     }
 
+    /// A missing message is visibly on its way, so the wait of its publisher's later messages begins again.
+    pub fn on_arriving(&mut self, id: RumorId, now: Instant) {
+        if let Some(first) = self.first_hidden(id.origin).filter(|first| id < first.id) {
+            first.since = now;
+        }
+    }
+
     /// The node can't ask for the missing messages at the moment.
     pub fn pause(&mut self, now: Instant) {
         self.paused_at = Some(now);

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use gossiper_core::POSTPONED_MAX;
+use gossiper_core::{Notice, RumorId, Unfinished};
 use tokio::sync::oneshot;
 
 use super::cluster::Cluster;
@@ -12,7 +12,6 @@ use crate::cluster::links::Event;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
 use crate::format::survey::Via;
-use crate::format::values::Exchange;
 use crate::node::{Currency, Input, Output};
 
 /// A mesh of three nodes. Those in `older` run a release without shortcuts.
@@ -72,7 +71,7 @@ fn a_copy_leaves_only_when_its_message_is_stored() {
     node.handle(Input::Publish { record, publisher: oneshot::channel().0 }, now);
     let batch = node.submit(now.at);
     assert!(!node.outputs().any(|it| matches!(it, Output::Send { packet: Packet::Copies(_), .. })));
-    assert!(matches!(batch.packets[..], [(_, Packet::Copies(_))]));
+    assert!(matches!(batch.packets[..], [(_, Packet::Copies(_)), (_, Packet::Stored { .. })]));
 }
 
 #[test]
@@ -153,43 +152,77 @@ fn a_full_reorder_buffer_refuses_a_copy() {
     cluster.run_until(|cluster| cluster.hosts[2].node.cx.core.payload_count() == 11);
 }
 
-/// Node 2 lacks a change that no frame brings, while a long packet keeps arriving. Returns how long its fetch waits.
-fn time_until_fetch(older: &[usize]) -> Duration {
-    let mut cluster = mesh(older);
-    let is_fetch = |packet: &Packet| matches!(packet, Packet::Values(Exchange::Fetch(_)));
-    let fetches = count(
-        &mut cluster,
-        is_fetch,
-        |it| matches!(it, Packet::Frame { frame, .. } if frame.rumors.iter().any(|it| it.payload.size() > 1_000)),
+/// Node 1 writes a large message that no frame brings, and then a flag. Returns the cluster and the large message.
+fn with_missing(write: fn(&mut Cluster, &str)) -> (Cluster, RumorId) {
+    let mut cluster = mesh(&[]);
+    cluster.loses = Box::new(
+        |packet| matches!(packet, Packet::Frame { frame, .. } if frame.rumors.iter().any(|it| it.payload.size() > 1_000)),
     );
-    cluster.set(1, "file", &"x".repeat(2_000));
-    let mut was_behind = false;
-    let time = cluster.run_until(|cluster| {
-        for at in [0, 2] {
-            cluster.pass(
-                at,
-                Input::Arriving {
-                    from: cluster.number(1),
-                    packet: gossiper_core::Unfinished { arrived: 1 << 10, len: 1 << 20 },
-                },
-            );
+    write(&mut cluster, &"x".repeat(2_000));
+    let missing = cluster.hosts[1].node.cx.core.rumor_id(0).unwrap();
+    (cluster, missing)
+}
+
+/// For up to this time, a long packet with this message keeps arriving at the nodes 0 and 2. Returns when `is_done` first held.
+fn time_while_arriving(
+    cluster: &mut Cluster,
+    id: RumorId,
+    time: Duration,
+    is_done: fn(&Cluster) -> bool,
+) -> Duration {
+    let (from, end) = (cluster.number(1), cluster.now.at + time);
+    cluster.run_until(|cluster| {
+        let receivers = if cluster.now.at < end { &[0, 2][..] } else { &[] };
+        for &at in receivers {
+            let names = Notice::UnderWay { pushed: Vec::new(), repaired: vec![id] };
+            cluster.pass(at, Input::Received { from, packet: Packet::Notice(names) });
+            let packet = Unfinished { arrived: 1 << 10, len: 1 << 20 };
+            cluster.pass(at, Input::Arriving { from, packet });
         }
-        was_behind |= cluster.status(2).currency == Currency::CatchingUp;
-        fetches.get() > 0
+        is_done(cluster)
+    })
+}
+
+fn has_flag(cluster: &Cluster) -> bool {
+    cluster.get(2, "flags", "flag").is_some()
+}
+
+#[test]
+fn a_fetch_waits_for_a_value_that_is_arriving_until_its_sender_falls_silent() {
+    let (mut cluster, file) = with_missing(|cluster, text| cluster.set(1, "file", text));
+    cluster.set(1, "flag", "on");
+    time_while_arriving(&mut cluster, file, Duration::from_secs(10), |cluster| {
+        cluster.status(2).currency == Currency::CatchingUp
     });
-    cluster.run_until(|cluster| cluster.get(2, "flags", "file").is_some());
-    assert!(was_behind || !older.is_empty(), "the status must not wait with the fetch");
-    time
+    let time = time_while_arriving(&mut cluster, file, Duration::from_secs(90), has_flag);
+    assert!((90..95).contains(&time.as_secs()), "{time:?}");
 }
 
 #[test]
-fn bulk_data_postpones_a_fetch_for_less_time_than_later_messages_wait() {
-    let time = time_until_fetch(&[]);
-    assert!((POSTPONED_MAX..Duration::from_secs(45)).contains(&time), "{time:?}");
+fn a_fetch_does_not_wait_for_a_message_that_it_would_not_bring() {
+    let writes: [fn(&mut Cluster, &str); 2] = [
+        |cluster, text| _ = cluster.post(1, "events", text),
+        |cluster, text| cluster.set(1, "flag", text),
+    ];
+    for write in writes {
+        let (mut cluster, missing) = with_missing(write);
+        cluster.set(1, "flag", "on");
+        let time = time_while_arriving(&mut cluster, missing, Duration::from_secs(90), has_flag);
+        assert!(time < Duration::from_secs(5), "{time:?}");
+    }
 }
 
-/// No node would relieve an older relay that sends slowly.
 #[test]
-fn beside_an_older_member_no_fetch_waits() {
-    assert!(time_until_fetch(&[0]) < Duration::from_secs(5));
+fn a_message_waits_for_an_earlier_one_of_its_publisher_as_long_as_that_is_arriving() {
+    for (offset, seconds) in [(0, 90), (2, 60)] {
+        let (mut cluster, missing) =
+            with_missing(|cluster, text| _ = cluster.post(1, "events", text));
+        cluster.post(1, "events", "next");
+        let arriving = RumorId { sequence: missing.sequence + offset, ..missing };
+        let time =
+            time_while_arriving(&mut cluster, arriving, Duration::from_secs(30), |cluster| {
+                cluster.history(2, "events").contains(&"next".to_owned())
+            });
+        assert!((seconds - 1..seconds + 3).contains(&time.as_secs()), "{time:?}");
+    }
 }

@@ -75,8 +75,8 @@ pub(super) enum Fetched {
 }
 
 impl Fetcher {
-    pub(super) fn begin(cx: &mut Context, peer: NodeId) -> Self {
-        let mut fetcher = Self {
+    pub(super) fn new(cx: &mut Context, peer: NodeId) -> Self {
+        Self {
             peer,
             query: cx.next_query(),
             number: 0,
@@ -85,9 +85,7 @@ impl Fetcher {
             has_changes: false,
             coverage: Vec::new(),
             unreadable: Vec::new(),
-        };
-        fetcher.resume(cx);
-        fetcher
+        }
     }
 
     pub(super) fn end(self, cx: &mut Context) {
@@ -107,8 +105,9 @@ impl Fetcher {
         }
     }
 
-    /// Sends the next request or repeats the last one, if that is due.
-    pub(super) fn resume(&mut self, cx: &mut Context) {
+    /// Sends the next request or repeats the last one, if that is due. With `yields`, the request names the
+    /// [messages on their way](Fetch::awaited).
+    pub(super) fn resume(&mut self, cx: &mut Context, yields: bool) {
         let now = cx.now.at;
         if now < self.next_wakeup() {
             return;
@@ -120,7 +119,8 @@ impl Fetcher {
         self.turn = Turn::Asked { since, repeats_at: now + REPEATS_AFTER };
         let coverage = if self.number == 0 { bounded(cx.log.coverage()) } else { Vec::new() };
         let Self { query, number, bytes, .. } = *self;
-        let request = Exchange::Fetch(Fetch { query, number, bytes, coverage });
+        let awaited = if yields { cx.core.awaited_bulk(cx.core_now()) } else { Vec::new() };
+        let request = Exchange::Fetch(Fetch { query, number, bytes, coverage, awaited });
         // The next part may arrive while the disk writes this one, but none piles up before it.
         if cx.backlog.bytes() > GROUP_BYTES {
             cx.batch.packets.push((self.peer, Packet::Values(request)));

@@ -6,11 +6,12 @@
 //! 1. **Peers offer their coverage:** the ids of the messages that their keys reflect. They do so on each
 //!    connection, and when it grows. A node that doesn't cover an offer is behind ([`offers`]).
 //! 2. **A node fetches from one peer while it is behind, or while history arrives.** It gets the changes that
-//!    decide the peer's keys, in batches ([`fetch`], [`serve`]). If the tree is still bringing large messages over a
-//!    slow link, a fetch would only bring them again, so it waits for a bounded time. Meanwhile, rule 4 doesn't apply.
+//!    decide the peer's keys, in batches ([`fetch`], [`serve`]). The peer waits with a batch that would
+//!    bring a change again which is visibly on its way, unless the node is catching up with a history.
 //! 3. **A batch takes effect as a whole,** and the node then covers what the peer did. A batch is the peer's
 //!    state at one moment, so it has each publisher's changes up to some point, or their replacements.
-//! 4. **A node that is behind asks for no history.** So the old values come after the new ones, and lose.
+//! 4. **A node that has just connected or woken up asks for no history until it has the values.** So the old values come
+//!    after the new ones, and lose. A node that falls behind later goes on asking, because that closes a small gap soonest.
 //! 5. **The own zone comes first,** for values and for history, as long as it has them ([`locality`]).
 //! 6. **A node gives up on messages only when it has the values of the peer that has forgotten them.** A lost message
 //!    may be a replaced change, and its publisher's later changes must not take effect before its replacement
@@ -68,27 +69,37 @@ const ROLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How many gaps a coverage on the wire lists. Leaving ids out only costs a needless fetch.
 const GAPS_MAX: usize = 1 << 16;
 
+/// Whether rule 4 applies to the history.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Turn {
+    /// The node lacks values that it has asked for, or is storing them.
+    Waits,
+    /// The node has no peers, or awaits their offers.
+    Unknown,
+    Flows,
+}
+
 /// How long the history has waited since the node last had the values of its peers.
 #[derive(Default)]
 struct Delay {
-    /// Since when the node is behind without a break.
+    /// Since when the history waits without a break.
     since: Option<Instant>,
     earlier: Duration,
 }
 
 impl Delay {
-    fn update(&mut self, comparison: Comparison, has_peers: bool, now: Instant) {
+    fn update(&mut self, history: Turn, now: Instant) {
         if let Some(since) = self.since.take() {
             self.earlier += now - since;
         }
-        if comparison.is_behind {
-            self.since = Some(now);
-        } else if has_peers && !comparison.is_open {
-            self.earlier = Duration::ZERO;
+        match history {
+            Turn::Waits => self.since = Some(now),
+            Turn::Unknown => {}
+            Turn::Flows => self.earlier = Duration::ZERO,
         }
     }
 
-    /// `None` unless the node is behind.
+    /// `None` unless the history waits.
     fn length(&self, now: Instant) -> Option<Duration> {
         self.since.map(|since| self.earlier + (now - since))
     }
@@ -107,8 +118,6 @@ pub(super) struct Values {
     history: History,
     locality: Locality,
     fetcher: Option<Fetcher>,
-    /// The peer that the node has last [asked](Self::ask_instead_of_fetching).
-    asked: Option<NodeId>,
     /// The peer that history last came from, and until when a fetch goes on for that reason.
     following: Option<(NodeId, Instant)>,
     /// How many batches the log has got, and how many it must show before the node is no longer behind.
@@ -140,7 +149,6 @@ impl Values {
             history: History::default(),
             locality: Locality::default(),
             fetcher: None,
-            asked: None,
             following: None,
             batches_committed: 0,
             batches_awaited: 0,
@@ -196,28 +204,7 @@ impl Values {
             }
         }
         self.server.tick(cx);
-        if self.postpones_fetch(cx) {
-            self.ask_instead_of_fetching(cx);
-        }
         self.wake(cx);
-    }
-
-    /// Anti-entropy brings a lost message, and leaves out the large ones that may still be on their way. The peers
-    /// that are ahead take turns, because a long packet may hold up the answer of any one.
-    fn ask_instead_of_fetching(&mut self, cx: &mut Context) {
-        let rank = |&peer: &NodeId| (cx.peers.is_far(cx.me, peer), Some(peer) <= self.asked, peer);
-        if let Some(peer) = self.offers.ahead(cx.now.at).min_by_key(rank) {
-            self.asked = Some(peer);
-            cx.core.catch_up_with(peer, &mut cx.outbox);
-        }
-    }
-
-    /// Whether a new fetch would mostly bring what the tree is still bringing over a slow link.
-    fn postpones_fetch(&self, cx: &Context) -> bool {
-        cx.core.awaits_bulk(cx.core_now())
-            && self.fetcher.is_none()
-            && self.offers.may_wait(cx.now.at)
-            && cx.peers.can_relieve_relays()
     }
 
     pub(super) fn on_seeds(&mut self, cx: &mut Context, seeds: Vec<Seed>) {
@@ -429,46 +416,31 @@ impl Values {
         self.baselines.settle(cx, &self.offers);
         let listed = self.status().members.max(cx.peers.len() + 1);
         self.locality.settle(cx, &self.offers, self.offers.comparison(now).members <= listed);
-        let is_storing = cx.log.batches_shown() < self.batches_awaited;
-        let is_postponed = !is_storing && self.postpones_fetch(cx);
-        if !is_storing {
-            self.choose_peer(cx, is_postponed);
-        }
-        if let Some(fetcher) = &mut self.fetcher {
-            fetcher.resume(cx);
-        }
         if !self.offers.has_older_peers() {
             self.history = History::Complete;
         }
         self.history.resume(cx, catch_ups);
 
+        let is_storing = cx.log.batches_shown() < self.batches_awaited;
+        let is_amid_events = mem::take(&mut self.is_amid_events);
         let mut comparison = self.offers.comparison(now);
         comparison.is_behind |= is_storing;
-        let is_amid_events = mem::take(&mut self.is_amid_events);
         comparison.is_open |= is_amid_events || !self.history.is_complete();
-        let before = self.status();
-        self.standing.update(cx, comparison);
-        if self.status() != before {
-            // A stream vouches for its values once it has the status, and nothing left to read.
-            cx.log.await_wakeups();
-        }
+        let turn = if is_storing || self.offers.lacks_an_answer() {
+            Turn::Waits
+        } else if comparison.is_open || cx.peers.connected().next().is_none() {
+            Turn::Unknown
+        } else {
+            Turn::Flows
+        };
+
+        self.resume_fetch(cx, is_storing);
+        self.update_status(cx, comparison);
         let announces_at = self.announce(cx, comparison.has_witness);
-        if comparison.is_behind && is_postponed && self.fetcher.is_none() {
-            // Without a fetch, the history has no values to wait for. No member is silent, either.
-            comparison.is_behind = false;
+        self.hold_history(cx, turn, catch_ups);
+        if comparison.is_behind && cx.core.awaits_bulk(cx.core_now()) {
+            // No member is silent.
             catch_ups.on_progress(now);
-        }
-        self.delay.update(comparison, cx.peers.connected().next().is_some(), now);
-        if comparison.is_behind && !self.delay.applies(now) {
-            // The history no longer waits for the values, so its gaps mustn't either.
-            self.baselines = Baselines::default();
-        }
-        if self.delay.applies(now) && !self.withheld.is_empty() {
-            // Whatever waits for the history must not take this pause for its end.
-            let is_short = self.delay.length(now) < Some(SHORT_PAUSE);
-            cx.batch.tasks.push(if is_short { Task::Pause } else { Task::Wait });
-            catch_ups.on_progress(now);
-            self.locality.on_progress(now);
         }
         let awaits_own_zone = self.withheld.keys().any(|&peer| self.locality.withholds(cx, peer));
         if awaits_own_zone {
@@ -490,12 +462,50 @@ impl Values {
         released.into_iter().filter_map(|peer| self.withheld.remove_entry(&peer)).collect()
     }
 
-    /// Applies rules 2 and 5. A fetch stays with its peer if it can, because a new one begins the batch again.
-    fn choose_peer(&mut self, cx: &mut Context, is_postponed: bool) {
+    fn update_status(&mut self, cx: &mut Context, comparison: Comparison) {
+        let before = self.status();
+        self.standing.update(cx, comparison);
+        if self.status() != before {
+            // A stream vouches for its values once it has the status, and nothing left to read.
+            cx.log.await_wakeups();
+        }
+    }
+
+    /// Applies rule 4.
+    fn hold_history(&mut self, cx: &mut Context, turn: Turn, catch_ups: &mut CatchUps) {
+        let now = cx.now.at;
+        self.delay.update(turn, now);
+        if turn == Turn::Waits && !self.delay.applies(now) {
+            // The history no longer waits for the values, so its gaps mustn't either.
+            self.baselines = Baselines::default();
+        }
+        if self.delay.applies(now) && !self.withheld.is_empty() {
+            // Whatever waits for the history must not take this pause for its end.
+            let is_short = self.delay.length(now) < Some(SHORT_PAUSE);
+            cx.batch.tasks.push(if is_short { Task::Pause } else { Task::Wait });
+            catch_ups.on_progress(now);
+            self.locality.on_progress(now);
+        }
+    }
+
+    /// Applies rule 2. While the log stores a batch, the offers seem to be ahead, so the fetch keeps its peer.
+    fn resume_fetch(&mut self, cx: &mut Context, is_storing: bool) {
+        if !is_storing {
+            self.choose_peer(cx);
+        }
+        let follows_history = self.following.is_some_and(|(_, until)| cx.now.at < until);
+        let is_catching_up = follows_history || self.offers.lacks_an_answer();
+        if let Some(fetcher) = &mut self.fetcher {
+            fetcher.resume(cx, !is_catching_up);
+        }
+    }
+
+    /// Applies rule 5. A fetch stays with its peer if it can, because a new one begins the batch again.
+    fn choose_peer(&mut self, cx: &mut Context) {
         let (now, present) = (cx.now.at, self.fetcher.as_ref().map(|it| it.peer));
         let is_far = |peer| cx.peers.is_far(cx.me, peer);
         let rank = |&peer: &NodeId| (is_far(peer), Some(peer) != present);
-        let ahead = self.offers.ahead(now).min_by_key(rank).filter(|_| !is_postponed);
+        let ahead = self.offers.ahead(now).min_by_key(rank);
         let ahead = ahead.filter(|&peer| !is_far(peer) || !self.locality.expects_near_peers());
         let following = self.following.filter(|&(_, until)| now < until);
         let followed =
@@ -509,7 +519,7 @@ impl Values {
             if let Some(peer) = wanted.filter(|&peer| is_distant(self.offers.round_trip(peer))) {
                 self.offers.time(cx, peer);
             }
-            self.fetcher = wanted.map(|peer| Fetcher::begin(cx, peer));
+            self.fetcher = wanted.map(|peer| Fetcher::new(cx, peer));
         }
     }
 }

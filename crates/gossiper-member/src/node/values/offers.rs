@@ -3,21 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use gossiper_core::{NodeId, POSTPONED_MAX, StreamDigest};
+use gossiper_core::{NodeId, StreamDigest};
 
 use super::round_trips::RoundTrips;
 use super::status::Comparison;
 use super::{bounded, send};
 use crate::format::values::{Exchange, Offer};
-use crate::log::write::reorder::PATIENCE;
 use crate::node::context::Context;
 
 /// How long a change may take the usual way, after a connected peer has said that it has it.
 const GRACE: Duration = Duration::from_secs(2);
-/// How long a change may take while bulk data is on its way. By then, anti-entropy has had time to repair a lost one.
-/// That comes first, because a fetch brings all changes behind the gap again.
-const FETCH_POSTPONED_MAX: Duration = POSTPONED_MAX.saturating_mul(2);
-const _: () = assert!(FETCH_POSTPONED_MAX.as_secs() + 10 < PATIENCE.as_secs());
 /// How many streams a node lists per tick in offers that no peer has asked for, and the least that an offer
 /// counts for. That is about 5 kB per second, and at most four offers. Each node hears about as many.
 const STREAMS_PER_TICK: usize = 256;
@@ -43,8 +38,8 @@ struct Told {
 struct Lead {
     coverage: Vec<StreamDigest>,
     due: Instant,
-    /// Until when the node may wait for bulk data instead of fetching. Only an unasked offer allows that.
-    fetched_by: Instant,
+    /// Whether the node has asked for it, because it may have missed any number of changes.
+    is_answer: bool,
 }
 
 /// The offers of all connected peers.
@@ -162,7 +157,7 @@ impl Offers {
         let Some(knowledge) = self.peers.get_mut(&from) else { return };
         match knowledge {
             Knowledge::Asked(asked) if query == Some(*asked) => {
-                let leads = vec![Lead { coverage, due: now, fetched_by: now }];
+                let leads = vec![Lead { coverage, due: now, is_answer: true }];
                 *knowledge = Knowledge::Told(Told { is_joining, members, leads });
             }
             // The peer has become a witness. Its word counts only together with the values that it has got meanwhile.
@@ -170,16 +165,13 @@ impl Offers {
                 *told = Told {
                     is_joining,
                     members,
-                    leads: vec![Lead { coverage, due: now, fetched_by: now }],
+                    leads: vec![Lead { coverage, due: now, is_answer: true }],
                 };
             }
             Knowledge::Told(told) => {
                 (told.is_joining, told.members) = (is_joining, members);
-                // The new lead stands for the one that it replaces, so it mustn't wait longer.
-                let replaced = told.leads.get(1).map(|lead| lead.fetched_by);
-                let fetched_by = replaced.unwrap_or(now + FETCH_POSTPONED_MAX);
                 told.leads.truncate(1);
-                told.leads.push(Lead { coverage, due: now + GRACE, fetched_by });
+                told.leads.push(Lead { coverage, due: now + GRACE, is_answer: false });
             }
             Knowledge::Asked(_) | Knowledge::Unavailable => {}
         }
@@ -209,9 +201,9 @@ impl Offers {
         self.answers().filter(move |(_, told)| is_due(told)).map(|(peer, _)| peer)
     }
 
-    /// Whether the node may still wait for the bulk data that is on its way, instead of fetching from any peer.
-    pub(super) fn may_wait(&self, now: Instant) -> bool {
-        self.answers().flat_map(|(_, told)| &told.leads).all(|lead| now < lead.fetched_by)
+    /// Whether the node doesn't cover the answer to one of its queries.
+    pub(super) fn lacks_an_answer(&self) -> bool {
+        self.answers().flat_map(|(_, told)| &told.leads).any(|lead| lead.is_answer)
     }
 
     /// The coverage in a peer's last offer, which is empty once that offer is settled. `None` while the node awaits an offer.

@@ -13,6 +13,8 @@ use crate::node::context::Context;
 
 /// A peer that is behind by less than this is served without a look at all keys.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(30);
+/// How many of the [awaited](Fetch::awaited) messages the node looks up.
+const AWAITED_MAX: usize = 16;
 
 struct Session {
     query: u64,
@@ -47,7 +49,12 @@ impl Server {
     }
 
     pub(super) fn on_fetch(&mut self, cx: &mut Context, from: NodeId, fetch: Fetch) {
-        let Fetch { query, number, bytes, coverage } = fetch;
+        let Fetch { query, number, bytes, coverage, awaited } = fetch;
+        let mut places = awaited.iter().take(AWAITED_MAX).filter_map(|&id| cx.core.place_of(id));
+        if places.any(|place| cx.log.decides(place)) {
+            // The peer repeats its request.
+            return;
+        }
         let is_new = number == 0 && self.sessions.get(&from).is_none_or(|it| it.query != query);
         if is_new && cx.peers.is_connected(from) {
             let export = Export::new(&coverage, &self.checkpoints);
