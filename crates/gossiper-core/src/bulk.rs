@@ -32,8 +32,9 @@ pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// A host that delivers each origin's values in order must wait well beyond this for a missing one.
 pub const POSTPONED_MAX: Duration = Duration::from_secs(20);
 
-/// Packets and values from this size on are bulk data. A link's frame of smaller values has 32 KiB, and their names.
-pub(crate) const BULK_BYTES: usize = 40 << 10;
+/// A frame from this size on is bulk data: it names its large values, and its acknowledgement measures the link. A notice
+/// then adds about 1%, and the frame can take a second on a link of 250 kbit/s that four relays share.
+pub(crate) const BULK_BYTES: usize = 8 << 10;
 
 /// A sender tells other nodes of a link's progress at most this often.
 pub(crate) const RELAYED_INTERVAL: Duration = Duration::from_millis(250);
@@ -42,9 +43,6 @@ pub(crate) const RELAYED_INTERVAL: Duration = Duration::from_millis(250);
 /// two values on a link.
 const ADVANCES_FOR: Duration = Duration::from_secs(1);
 
-/// From this size on, frames name their large values. A notice then adds about 1%, and a frame can take a second on a
-/// link of 250 kbit/s that four relays share.
-const NAMED_BYTES: usize = 8 << 10;
 /// How many of a link's oldest values the node looks at to name them.
 const VALUES_MAX: usize = 64;
 /// How many pushed values of a stream a notice names. When the first one has arrived, the next one takes its place.
@@ -231,7 +229,7 @@ impl Node {
     /// that answer a digest.
     pub(crate) fn announce(&mut self, to: NodeId, bytes: usize, repaired: Vec<RumorId>) {
         let is_slow = self.links.get(&to).is_some_and(|link| link.is_slow(self.now, ADVANCES_FOR));
-        if bytes >= NAMED_BYTES || is_slow {
+        if bytes >= BULK_BYTES || is_slow {
             let pushed = self.pushed_to(to);
             if is_slow || !pushed.is_empty() || !repaired.is_empty() {
                 self.outbox.notify(to, Notice::UnderWay { pushed, repaired });

@@ -167,6 +167,13 @@ pub(crate) struct Heard {
     pub(crate) round_trip: Option<Duration>,
 }
 
+/// Whether an acknowledgement includes the frame with this number.
+fn covers(acked: &Acked, number: u64) -> bool {
+    // Only a hostile node sends more ranges.
+    let mut beyond = acked.beyond.iter().take(BEYOND_MAX);
+    number <= acked.upto || beyond.any(|&(first, last)| (first..=last).contains(&number))
+}
+
 impl Link {
     /// Creates a link whose first frame has the number `last` + 1. That must be higher than any
     /// number on an earlier link to the same neighbor, or this neighbor would ignore the frames.
@@ -337,16 +344,13 @@ impl Link {
             self.sync.told_in = frame.number;
             self.sync.uplink = frame.uplink;
         }
-        let (oldest, bytes_before) = (self.oldest_frame(), self.bytes_in_flight());
-        if let Some(acked) = frame.acked.as_ref().filter(|acked| acked.incarnation == own)
+        let acked = frame.acked.as_ref().filter(|acked| acked.incarnation == own);
+        let pace = acked.and_then(|acked| self.measure(now, acked));
+        if let Some(acked) = acked
             && let Some((newest, held)) = self.on_acked(acked, rates)
         {
             let sample = (now - newest).saturating_sub(acked.delay);
-            if let Some(oldest) = oldest {
-                let Oldest { sent, since, bytes } = oldest;
-                let oldest = Oldest { sent: sent + acked.delay, since: since + acked.delay, bytes };
-                self.on_carried(now, oldest, bytes_before - self.bytes_in_flight());
-            }
+            self.progress.on_carried(pace);
             self.progress.on_round_trip(newest, sample);
             self.health.rtt = Some(Rtt::with(self.health.rtt, sample));
             self.out.flow.on_round_trip(now, newest, sample, rates.queueing);
@@ -380,11 +384,7 @@ impl Link {
     /// later has arrived. Returns when the newest frame was sent that this acknowledges for the
     /// first time, and the values of all such frames.
     fn on_acked(&mut self, acked: &Acked, rates: &Rates) -> Option<(Instant, Vec<ValueIx>)> {
-        // Only a hostile node sends more ranges.
-        let beyond = &acked.beyond[..acked.beyond.len().min(BEYOND_MAX)];
-        let has_come = |number: u64| {
-            number <= acked.upto || beyond.iter().any(|&(a, b)| (a..=b).contains(&number))
-        };
+        let has_come = |number| covers(acked, number);
         let out = &mut self.out;
         let arrived = out.in_flight.iter().filter(|sent| has_come(sent.number));
         let newest = arrived.clone().map(|sent| sent.at).max()?;

@@ -6,9 +6,9 @@
 
 use core::time::Duration;
 
-use super::Link;
-use crate::Instant;
+use super::{Link, covers};
 use crate::bulk::{BULK_BYTES, POSTPONED_MAX};
+use crate::{Acked, Instant};
 
 /// QUIC sends a lost datagram again within about a second. Its arrival and the next report take a little longer.
 const STALL_MAX: Duration = Duration::from_millis(1_500);
@@ -94,6 +94,12 @@ impl Progress {
     /// When a long packet last advanced, in either direction.
     fn advanced(&self) -> Option<Instant> {
         self.inbound.advanced.max(self.outbound.advanced)
+    }
+
+    /// The neighbor has acknowledged frames, which may have [measured](Link::measure) the link.
+    pub(super) fn on_carried(&mut self, pace: Option<Measured>) {
+        self.pace = pace.or(self.pace);
+        (self.yielded, self.blind) = Default::default();
     }
 
     /// The answer to a frame that was sent then has taken this long.
@@ -201,11 +207,16 @@ impl Link {
         Measured { best: Pace::of(bytes, best), worst: Pace::of(bytes, worst) }
     }
 
-    /// Measures the pace when the neighbor acknowledges `bytes` from this frame on.
-    pub(super) fn on_carried(&mut self, now: Instant, frame: Oldest, bytes: usize) {
-        if bytes >= BULK_BYTES {
-            self.progress.pace = Some(self.pace_until(now, frame, bytes));
-        }
-        (self.progress.yielded, self.progress.blind) = Default::default();
+    /// The pace that an acknowledgement shows, if it includes a frame with [`BULK_BYTES`].
+    pub(super) fn measure(&self, now: Instant, acked: &Acked) -> Option<Measured> {
+        let arrived = self.out.in_flight.iter().filter(|sent| covers(acked, sent.number));
+        let last = arrived.clone().rfind(|sent| sent.bytes >= BULK_BYTES)?;
+        let arrived_at = Instant::START + (now - Instant::START).saturating_sub(acked.delay);
+        let bytes = arrived.map(|sent| sent.bytes).sum();
+        let Measured { best, worst } = self.pace_until(arrived_at, self.oldest_frame()?, bytes);
+        // The link may have been idle between the frames. It is at least as fast as the last one alone shows.
+        let round_trip = self.progress.round_trip.unwrap_or_default();
+        let alone = Pace::of(last.bytes, (arrived_at - last.at).saturating_sub(round_trip));
+        Some(Measured { best: best.min(alone), worst: worst.min(alone) })
     }
 }

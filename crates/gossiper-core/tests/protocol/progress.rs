@@ -8,7 +8,7 @@ use crate::dialogue::{
 };
 use crate::trees::SMALL;
 
-/// The smallest packet that counts as bulk data.
+/// A value that fills a frame by itself.
 pub(crate) const BULK: usize = 40 << 10;
 pub(crate) const MEGABYTE: usize = 1_000_000;
 

@@ -14,6 +14,9 @@ use crate::progress::{BULK, MEGABYTE};
 use crate::support::bench::agreeing_answer;
 use crate::trees::{LARGE, SMALL};
 
+/// The smallest frame that measures its link.
+const MEASURED: usize = 8 << 10;
+
 pub(crate) fn served(to: u64, sequence: u64) -> Notice {
     Notice::Served { to: NodeId(to), rumors: vec![id(0, sequence)] }
 }
@@ -171,7 +174,7 @@ fn a_link_without_a_measurement_counts_like_the_fastest_other_link() {
     origin.wait_in_agreement(0);
     origin.take();
     // Among five members, rumor 8 has the relay 1.
-    (4..8).for_each(|_| measure(&mut origin, BULK - 1, 0));
+    (4..8).for_each(|_| measure(&mut origin, MEASURED - 1, 0));
     assert_eq!(reliefs(&mut origin, MEGABYTE), [(3, 900), (4, 900), (2, 1_500)]);
 }
 
@@ -409,7 +412,7 @@ fn an_origin_does_not_step_in_where_its_own_link_cannot_take_the_value_at_once()
 
 #[test]
 fn an_origin_needs_a_measurement_with_bulk_data_before_it_steps_in() {
-    for (size, expected) in [(BULK - 1, vec![]), (BULK, vec![(2, served(3, 1))])] {
+    for (size, expected) in [(MEASURED - 1, vec![]), (MEASURED, vec![(2, served(3, 1))])] {
         let mut origin = Dialogue::in_star(0, 4, keeping());
         measure(&mut origin, size, 10);
         origin.receive_notice(2, slow(3, 1, 10_000));

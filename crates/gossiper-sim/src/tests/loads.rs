@@ -205,7 +205,9 @@ fn slow_the_loads_keep_their_bounds_for_other_sizes_rates_and_numbers_of_nodes()
         (Writes::Messages, 5, 500, 1_000_000),
         (Writes::Messages, 4, 50, 500_000),
     ));
-    assert_within_bounds(cases!(burst_beside_a_slow_member: (3, 300, 40_000), (8, 600, 10_000)));
+    assert_within_bounds(
+        cases!(burst_beside_a_slow_member: (3, 300, 40_000), (8, 600, 10_000), (5, 1_000, 3_000)),
+    );
     assert_within_bounds(cases!(two_writers: (3, 1_000, 80, 250_000), (6, 10_000, 20, 1_000_000)));
     let frozen = (1..=8).flat_map(|seed| {
         let cases = cases!(busy: (3, 14, What::Pause, 1_460), (3, 200, What::Kill, 1_460), (9, 50, What::Pause, 2_060));

@@ -170,7 +170,11 @@ impl Cluster {
             self.read_records(at, &mut packet);
             (self.alters)(&mut packet);
             let to = self.place_of(to);
-            if to == at {
+            if matches!(packet, Packet::Stored { .. }) {
+                // The disk takes no time, so a peer that connects next finds these messages in the history.
+                self.pass(at, Input::Received { from: self.number(at), packet });
+                continue;
+            } else if to == at {
                 _ = self.hosts[at].report.send(Input::Received { from: self.number(at), packet });
                 continue;
             }
