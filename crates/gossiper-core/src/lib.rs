@@ -106,7 +106,7 @@
 //!
 //! - **Slow links.** Report long packets that are still arriving to [`Node::on_arriving`], and carry the
 //!   [`Notice`]s. A large value then crosses a slow link once, and a slow member delays no other.
-//! - **Lone values.** While the load is light, send the [`Node::copy_receivers`] a copy of each broadcast. It
+//! - **Small values.** While the load is light, send the [`Node::copy_receivers`] a copy of each broadcast. It
 //!   then takes one hop instead of two.
 //!
 //! # How a value spreads
@@ -132,28 +132,25 @@
 
 extern crate alloc;
 
-mod bulk;
 mod config;
-mod copies;
 mod digest;
+mod hops;
 mod id;
 mod interface;
 mod invariants;
-mod kept;
+mod large;
 mod link;
 mod list;
 mod members;
 mod message;
+mod network;
 mod node;
-mod notice;
 mod overlay;
 mod payload;
 mod peers;
 mod receive;
-mod relief;
 mod rng;
 mod rounds;
-mod route;
 mod schedule;
 mod spread;
 mod stats;
@@ -163,24 +160,23 @@ mod tend;
 mod time;
 mod transfer;
 mod unshared;
-mod zones;
 
-pub use bulk::{POSTPONED_MAX, PROGRESS_INTERVAL, Unfinished};
 pub use config::{Config, Strategy};
 pub use digest::{SetDigest, StreamDigest, Summary};
 pub use id::{MessageId, NodeId, RumorId};
 pub use interface::{Input, Outbox, Output};
+pub use large::bulk::{POSTPONED_MAX, PROGRESS_INTERVAL, Unfinished};
+pub use large::notice::Notice;
 pub use members::Members;
 pub use message::{Acked, Frame, Message, Rumor};
+pub use network::zones::{Zone, Zones};
 pub use node::Node;
-pub use notice::Notice;
 pub use overlay::{Shape, TREE_CHILDREN_MAX, Topology};
 pub use payload::{Payload, Refusal};
 pub use stats::{Awaited, Stats};
 pub use store::{Delivery, Via};
 pub use streams::Retirement;
 pub use time::Instant;
-pub use zones::{Zone, Zones};
 
 /// The version of the messages between gossiper nodes. Nodes announce it to their peers.
 pub const DIALECT: u32 = 2;

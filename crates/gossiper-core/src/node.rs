@@ -4,18 +4,18 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
-use crate::bulk::Bulk;
 use crate::digest::{SetDigest, SetDigester};
+use crate::large::bulk::Bulk;
+use crate::large::relief::Relief;
 use crate::link::{Link, Rtt};
 use crate::members::Roster;
+use crate::network::catch_up::Transfer;
 use crate::overlay::{Attachment, Overlay, Place};
 use crate::peers::Peers;
-use crate::relief::Relief;
 use crate::rng::Rng;
 use crate::schedule::Schedule;
 use crate::store::{Delivery, Store, ValueIx};
 use crate::streams::Streams;
-use crate::transfer::Transfer;
 use crate::unshared::Unshared;
 use crate::{
     Awaited, Config, Input, Instant, Members, Message, MessageId, NodeId, Outbox, Output, Payload,

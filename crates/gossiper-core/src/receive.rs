@@ -8,6 +8,9 @@
 //!    nodes, [`Node::on_frame`] takes both kinds.
 //! 3. [`Node::insert`] records the delivery path: it stores a value with the [`Delivery`] of its first copy, that is,
 //!    the way and the hops, which `delivery_info` reports. It also counts the deliveries by tree and by gossip for `hybrid_stats`.
+//!
+//! [`Node::on_received`] passes each message of a peer to its step. A client sends `delivery_info` and `hybrid_stats`, and
+//! `requests.rs` in `gossiper-maelstrom` answers those.
 
 use alloc::vec::Vec;
 
@@ -41,49 +44,6 @@ impl Learned {
 }
 
 impl Node {
-    pub(crate) fn on_received(
-        &mut self,
-        from: NodeId,
-        id: Option<MessageId>,
-        dialect: Option<u32>,
-        message: Message,
-    ) {
-        if from != NodeId::GUEST {
-            self.on_heard(from, dialect);
-        }
-        if let Message::Broadcast { id: Some(name), .. } | Message::Gossip { id: Some(name), .. } =
-            &message
-        {
-            self.on_offered((name.origin, name.incarnation));
-        }
-        match message {
-            Message::Broadcast { payload, hops, id: name } => {
-                self.on_push(from, id, &payload, hops, name);
-            }
-            Message::Ack { of } | Message::SyncOk { of, .. } => self.on_plain_answer(from, of),
-            Message::Gossip { payload, hops, id } => {
-                let delivery = Delivery { via: Via::Gossip, hops: hops.saturating_add(1) };
-                if let Learned::New(value) = self.learn(from, &payload, id, delivery) {
-                    self.push_later(value, Some(from));
-                }
-            }
-            Message::Sync { payloads } => {
-                let new_count = self.take_in(from, payloads);
-                if let Some(of) = id {
-                    self.send(from, Message::SyncOk { of, new_count }, false);
-                }
-                if self.speaks_frames(from) {
-                    self.ask_for_difference(from);
-                }
-            }
-            Message::Frame(frame) => self.on_frame(from, *frame),
-            Message::NotSupported { .. } => {
-                self.stats.not_supported += 1;
-                self.on_refused(from);
-            }
-        }
-    }
-
     /// Handles an eager push along the tree, or a direct delivery.
     fn on_push(
         &mut self,
@@ -104,16 +64,12 @@ impl Node {
         }
     }
 
-    /// Keeps the payloads of an [`Input::Merge`](crate::Input::Merge). Unlike a peer's message, that input is
-    /// never duplicated on the way. So a kept payload is a new rumor, and this node names it.
-    pub(crate) fn on_merge(&mut self, from: NodeId, mut payloads: Vec<Payload>) {
-        for kept in payloads.extract_if(.., |payload| payload.place().is_some()) {
-            if let Learned::New(value) = self.insert(&kept, SYNCED) {
-                self.name_as_own(value);
-                self.push_later(value, Some(from));
-            }
-        }
-        self.take_in(from, payloads);
+    /// Keeps a payload from the node's own application. Returns it if it is new.
+    pub(crate) fn learn_own(&mut self, payload: &Payload) -> Option<ValueIx> {
+        let delivery = Delivery { via: Via::Tree, hops: 0 };
+        let value = self.insert(payload, delivery).if_new()?;
+        self.name_as_own(value);
+        Some(value)
     }
 
     /// Keeps payloads that arrived without names or hops. Returns how many were new.
@@ -169,6 +125,88 @@ impl Node {
         self.compare(from, &frame, has_news);
     }
 
+    /// Keeps a payload and delivers it, if it is new.
+    pub(crate) fn insert(&mut self, payload: &Payload, delivery: Delivery) -> Learned {
+        if self.refusal(payload).is_some() {
+            // The node can be full and still know this payload.
+            if let Some(known) = self.store.find(payload.key()) {
+                return Learned::Known(known);
+            }
+            self.stats.payloads_refused += 1;
+            return Learned::Refused;
+        }
+        if payload.place().is_some() {
+            self.speak_only_frames();
+        }
+        let (value, is_new) = self.store.insert(payload, delivery);
+        if !is_new {
+            return Learned::Known(value);
+        }
+        match delivery.via {
+            Via::Tree => self.stats.tree_deliveries += 1,
+            Via::Gossip => self.stats.gossip_deliveries += 1,
+        }
+        self.stats.last_learning_round = self.stats.rounds;
+        self.learned_at = self.now;
+        self.outbox.push(Output::Deliver { place: value.0 as usize });
+        Learned::New(value)
+    }
+
+    pub(crate) fn on_received(
+        &mut self,
+        from: NodeId,
+        id: Option<MessageId>,
+        dialect: Option<u32>,
+        message: Message,
+    ) {
+        if from != NodeId::GUEST {
+            self.on_heard(from, dialect);
+        }
+        if let Message::Broadcast { id: Some(name), .. } | Message::Gossip { id: Some(name), .. } =
+            &message
+        {
+            self.on_offered((name.origin, name.incarnation));
+        }
+        match message {
+            Message::Broadcast { payload, hops, id: name } => {
+                self.on_push(from, id, &payload, hops, name);
+            }
+            Message::Ack { of } | Message::SyncOk { of, .. } => self.on_plain_answer(from, of),
+            Message::Gossip { payload, hops, id } => {
+                let delivery = Delivery { via: Via::Gossip, hops: hops.saturating_add(1) };
+                if let Learned::New(value) = self.learn(from, &payload, id, delivery) {
+                    self.push_later(value, Some(from));
+                }
+            }
+            Message::Sync { payloads } => {
+                let new_count = self.take_in(from, payloads);
+                if let Some(of) = id {
+                    self.send(from, Message::SyncOk { of, new_count }, false);
+                }
+                if self.speaks_frames(from) {
+                    self.ask_for_difference(from);
+                }
+            }
+            Message::Frame(frame) => self.on_frame(from, *frame),
+            Message::NotSupported { .. } => {
+                self.stats.not_supported += 1;
+                self.on_refused(from);
+            }
+        }
+    }
+
+    /// Keeps the payloads of an [`Input::Merge`](crate::Input::Merge). Unlike a peer's message, that input is
+    /// never duplicated on the way. So a kept payload is a new rumor, and this node names it.
+    pub(crate) fn on_merge(&mut self, from: NodeId, mut payloads: Vec<Payload>) {
+        for kept in payloads.extract_if(.., |payload| payload.place().is_some()) {
+            if let Learned::New(value) = self.insert(&kept, SYNCED) {
+                self.name_as_own(value);
+                self.push_later(value, Some(from));
+            }
+        }
+        self.take_in(from, payloads);
+    }
+
     /// Pushes new values on. If these are a part of a long history, or most of what the node holds, it
     /// has only caught up with the others. Then the neighbors get a digest instead. Without a tree,
     /// each push takes a message of its own, so many values are left to the rounds.
@@ -184,14 +222,6 @@ impl Node {
         } else {
             new.iter().for_each(|&value| self.push_later(value, Some(from)));
         }
-    }
-
-    /// Keeps a payload from the node's own application. Returns it if it is new.
-    pub(crate) fn learn_own(&mut self, payload: &Payload) -> Option<ValueIx> {
-        let delivery = Delivery { via: Via::Tree, hops: 0 };
-        let value = self.insert(payload, delivery).if_new()?;
-        self.name_as_own(value);
-        Some(value)
     }
 
     /// Keeps a payload from a peer, and notes that the peer has it.
@@ -218,33 +248,6 @@ impl Node {
         }
         self.note_holder(value, from);
         learned
-    }
-
-    /// Keeps a payload and delivers it, if it is new.
-    pub(crate) fn insert(&mut self, payload: &Payload, delivery: Delivery) -> Learned {
-        if self.refusal(payload).is_some() {
-            // The node can be full and still know this payload.
-            if let Some(known) = self.store.find(payload.key()) {
-                return Learned::Known(known);
-            }
-            self.stats.payloads_refused += 1;
-            return Learned::Refused;
-        }
-        if payload.place().is_some() {
-            self.speak_only_frames();
-        }
-        let (value, is_new) = self.store.insert(payload, delivery);
-        if !is_new {
-            return Learned::Known(value);
-        }
-        match delivery.via {
-            Via::Tree => self.stats.tree_deliveries += 1,
-            Via::Gossip => self.stats.gossip_deliveries += 1,
-        }
-        self.stats.last_learning_round = self.stats.rounds;
-        self.learned_at = self.now;
-        self.outbox.push(Output::Deliver { place: value.0 as usize });
-        Learned::New(value)
     }
 
     /// Names a payload as if this node were its origin.

@@ -7,6 +7,9 @@
 //! 2. [`Node::begin_round`] runs the round: it draws K random peers, and [`Node::sync`] sends a peer all values.
 //! 3. The peer stores the values and counts the new ones, in `take_in` of `receive.rs`.
 //!
+//! Nodes send each other `gossip_sync` and `gossip_sync_ok`. A client sends `gossip_round` and `convergence`, and
+//! `requests.rs` in `gossiper-maelstrom` answers those.
+//!
 //! Two of gossiper's own nodes save that list, and [compare](Node::compare) their values instead:
 //!
 //! 1. One node sends its [`Summary`]. If the other has the same, it stays silent.
@@ -38,16 +41,6 @@ const ANY_ZONE_IN_DOUBT: usize = 2;
 const ANY_ZONE_UNDER_LOAD: usize = 16;
 
 impl Node {
-    /// When the next timed round is due.
-    pub(crate) fn next_round(&self) -> Option<Instant> {
-        let has_rounds = matches!(self.config.strategy, Strategy::Gossip | Strategy::Hybrid);
-        has_rounds.then(|| self.schedule.next_round(self.round_interval()))
-    }
-
-    fn round_interval(&self) -> Duration {
-        self.config.gossip_interval.max(Duration::from_millis(1))
-    }
-
     /// Starts a round if one is due. Rounds that the node missed, for example because its process
     /// was paused, are left out. Only a node with a tree skips rounds.
     pub(crate) fn on_round_timer(&mut self) {
@@ -71,6 +64,59 @@ impl Node {
         // with a single peer finds out if a neighbor is wrong.
         self.stats.rounds += 1;
         self.draw_partners(1).into_iter().for_each(|peer| self.ask(peer));
+    }
+
+    /// Draws `fanout` peers and brings them up to date. The node compares with those that
+    /// understand frames, and sends the others everything.
+    pub(crate) fn begin_round(&mut self, is_timed: bool) {
+        self.stats.rounds += 1;
+        if self.store.is_empty() {
+            // The node has nothing to send, but in a timed round it can ask a peer. If it has an
+            // uplink, that link already asks.
+            let has_uplink = self.overlay.attachment() == Attachment::ByParent
+                && self.links.values().any(|link| link.compares);
+            let asked = self.draw_partners(usize::from(is_timed && !has_uplink));
+            asked.into_iter().for_each(|peer| self.ask(peer));
+            return;
+        }
+        let drawn = self.draw_partners(self.config.fanout);
+        let is_computed = self.overlay.is_computed();
+        for to in drawn {
+            match self.speaks(to) {
+                Speaks::Frames => self.ask_for_difference(to),
+                Speaks::Unknown if is_computed && is_timed => self.ask(to),
+                Speaks::Unknown | Speaks::Plain => self.sync(to, is_timed),
+            }
+        }
+    }
+
+    /// Sends all values in a plain message, or the next part of them.
+    fn sync(&mut self, to: NodeId, is_timed: bool) {
+        let start = *self.peers.synced(to) as usize;
+        let (mut payloads, mut bytes) = (Vec::new(), 0);
+        for value in self.store.values_from(start) {
+            bytes += self.store.size(value);
+            if bytes > SYNC_BYTES_MAX && !payloads.is_empty() {
+                break;
+            }
+            payloads.push(self.store.payload(value));
+        }
+        let end = start + payloads.len();
+        let is_computed = self.overlay.is_computed();
+        let announces = is_timed && self.peers.announces_on_sync(to, is_computed);
+        if self.send(to, Message::Sync { payloads }, announces).is_some() {
+            *self.peers.synced(to) = if end == self.store.len() { 0 } else { end as u32 };
+        }
+    }
+
+    /// When the next timed round is due.
+    pub(crate) fn next_round(&self) -> Option<Instant> {
+        let has_rounds = matches!(self.config.strategy, Strategy::Gossip | Strategy::Hybrid);
+        has_rounds.then(|| self.schedule.next_round(self.round_interval()))
+    }
+
+    fn round_interval(&self) -> Duration {
+        self.config.gossip_interval.max(Duration::from_millis(1))
     }
 
     /// Draws up to `count` peers for a round.
@@ -135,30 +181,6 @@ impl Node {
                 }
     }
 
-    /// Draws `fanout` peers and brings them up to date. The node compares with those that
-    /// understand frames, and sends the others everything.
-    pub(crate) fn begin_round(&mut self, is_timed: bool) {
-        self.stats.rounds += 1;
-        if self.store.is_empty() {
-            // The node has nothing to send, but in a timed round it can ask a peer. If it has an
-            // uplink, that link already asks.
-            let has_uplink = self.overlay.attachment() == Attachment::ByParent
-                && self.links.values().any(|link| link.compares);
-            let asked = self.draw_partners(usize::from(is_timed && !has_uplink));
-            asked.into_iter().for_each(|peer| self.ask(peer));
-            return;
-        }
-        let drawn = self.draw_partners(self.config.fanout);
-        let is_computed = self.overlay.is_computed();
-        for to in drawn {
-            match self.speaks(to) {
-                Speaks::Frames => self.ask_for_difference(to),
-                Speaks::Unknown if is_computed && is_timed => self.ask(to),
-                Speaks::Unknown | Speaks::Plain => self.sync(to, is_timed),
-            }
-        }
-    }
-
     /// Asks a peer for values that this node lacks.
     fn ask(&mut self, peer: NodeId) {
         match self.speaks(peer) {
@@ -169,25 +191,6 @@ impl Node {
                 self.send(peer, Message::Sync { payloads: Vec::new() }, announces);
             }
             Speaks::Plain => {}
-        }
-    }
-
-    /// Sends all values in a plain message, or the next part of them.
-    fn sync(&mut self, to: NodeId, is_timed: bool) {
-        let start = *self.peers.synced(to) as usize;
-        let (mut payloads, mut bytes) = (Vec::new(), 0);
-        for value in self.store.values_from(start) {
-            bytes += self.store.size(value);
-            if bytes > SYNC_BYTES_MAX && !payloads.is_empty() {
-                break;
-            }
-            payloads.push(self.store.payload(value));
-        }
-        let end = start + payloads.len();
-        let is_computed = self.overlay.is_computed();
-        let announces = is_timed && self.peers.announces_on_sync(to, is_computed);
-        if self.send(to, Message::Sync { payloads }, announces).is_some() {
-            *self.peers.synced(to) = if end == self.store.len() { 0 } else { end as u32 };
         }
     }
 

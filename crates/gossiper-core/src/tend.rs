@@ -10,14 +10,15 @@
 //! 4. [`Node::bypass`] sends the value directly to the nodes behind the silent neighbor. If that neighbor is one of
 //!    gossiper's own nodes, [`Node::pass_over`] does this instead, and later values avoid the neighbor at once.
 //! 5. [`Node::report_undelivered`] counts the failure and the direct deliveries.
+//!
+//! Nodes send each other `broadcast` and `broadcast_ack`. A client sends `topology`, `check_acks`, and `failure_stats`, and
+//! `requests.rs` in `gossiper-maelstrom` answers those.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::link::{
-    Announced, Due, FRAME_BYTES_MAX, FRAME_RUMORS_MAX, Link, Rates, Rtt, Surroundings,
-};
+use crate::link::{Due, FRAME_BYTES_MAX, FRAME_RUMORS_MAX, Link, Rates, Rtt, Surroundings};
 use crate::node::Node;
 use crate::overlay::{Attachment, Overlay, Place, View};
 use crate::peers::Speaks;
@@ -32,134 +33,7 @@ const BURST: u32 = 4;
 /// interval, before which the protocol allows no timed traffic.
 const FIRST_DIGEST: Duration = Duration::from_secs(1);
 
-/// The links and peers, as the overlay sees them.
-pub(crate) struct Watched<'a>(&'a Node);
-
-impl View for Watched<'_> {
-    fn is_suspect(&self, peer: NodeId) -> bool {
-        self.0.links.get(&peer).is_some_and(|link| link.is_suspect())
-    }
-
-    fn is_leaf(&self, peer: NodeId) -> bool {
-        self.0.speaks(peer) == Speaks::Plain || self.uplink_of(peer) == Some(peer)
-    }
-
-    fn uplink_of(&self, peer: NodeId) -> Option<NodeId> {
-        self.0.links.get(&peer)?.uplink()
-    }
-
-    fn is_root(&self, peer: NodeId) -> bool {
-        self.0.links.get(&peer).is_some_and(|link| link.is_root())
-    }
-
-    fn has_outlasted(&self, peer: NodeId, suspect: NodeId) -> bool {
-        let since = self.0.links.get(&suspect).and_then(|link| link.suspect_since());
-        self.0.links.get(&peer).and_then(|link| link.answered()) > since
-    }
-
-    fn remarkable(&self) -> impl Iterator<Item = NodeId> {
-        self.0.links.keys().copied()
-    }
-}
-
 impl Node {
-    pub(crate) fn watched(&self) -> Watched<'_> {
-        Watched(self)
-    }
-
-    /// Updates the node's place in the tree. The old and the new uplink soon get a frame that shows
-    /// the change.
-    pub(crate) fn refresh_place(&mut self) {
-        let place = self.overlay.place(&self.members, &self.watched());
-        let before = core::mem::replace(&mut self.place, place);
-        self.links.values_mut().for_each(|link| link.compares = false);
-        let Place { uplink, neighbors, .. } = self.place.clone();
-        let is_flood = self.config.strategy == Strategy::Flood;
-        let is_computed = self.overlay.is_computed();
-        for &peer in &neighbors {
-            // On a given tree, a neighbor may be another program. Only gossip rounds compare with it.
-            let may_compare = !is_flood && (is_computed || self.speaks_frames(peer));
-            let link = self.link(peer);
-            // A node that speaks frames and doesn't relay leaves comparisons to this one.
-            let is_leaf = is_computed && link.uplink() == Some(peer);
-            link.compares = may_compare && (uplink == Some(peer) || is_leaf);
-        }
-        let must_introduce = self.overlay.attachment() == Attachment::ByChild;
-        if before.uplink != uplink && (!before.neighbors.is_empty() || must_introduce) {
-            // The old uplink may have acknowledged values without passing them on.
-            uplink.iter().for_each(|&peer| self.link(peer).schedule_digest());
-            let told = before.uplink.into_iter().chain(uplink.filter(|_| must_introduce));
-            told.for_each(|peer| self.link(peer).answer_soon());
-        }
-        if before.uplink.is_some_and(|peer| self.speaks(peer) == Speaks::Plain) {
-            self.serve_plain_neighbors(&before);
-        }
-        if self.overlay.has_zones() {
-            self.refresh_crossings(&before);
-        }
-    }
-
-    /// Acts on the changes in the node's links across zones.
-    fn refresh_crossings(&mut self, before: &Place) {
-        let (now, known) = (self.place.crossings.clone(), &before.crossings);
-        // The digest finds what the last route has lost, and its answer measures the long round trip.
-        for &entry in now.entries.iter().filter(|entry| !known.entries.contains(entry)) {
-            self.link(entry).schedule_digest();
-        }
-        for detour in now.detours.iter().filter(|detour| !known.detours.contains(detour)) {
-            self.link(detour.entry).schedule_digest();
-            self.schedule.on_tree_failure(self.now);
-        }
-        if let Some(partner) = now.partner() {
-            self.link(partner).compares = true;
-        }
-        // Peers act on the last uplink that they have heard of, even if they aren't neighbors.
-        for (&peer, link) in &mut self.links {
-            let is_due = match link.announced() {
-                Announced::Nothing => now.requests.contains_key(&peer),
-                Announced::Uplink(uplink) => uplink != self.place.announced_to(peer),
-            };
-            if is_due && !link.is_suspect() {
-                link.answer_soon();
-            }
-        }
-    }
-
-    /// The uplink has turned out to be another program, which passed nothing on. New neighbors that
-    /// may not understand digests get the latest values one by one.
-    fn serve_plain_neighbors(&mut self, before: &Place) {
-        let first = self.store.len().saturating_sub(FRAME_RUMORS_MAX);
-        for peer in self.place.neighbors.clone() {
-            let is_new = before.neighbors.binary_search(&peer).is_err();
-            if is_new && !self.speaks_frames(peer) {
-                let values = self.store.values_from(first);
-                values.for_each(|value| self.link(peer).owe(value));
-            }
-        }
-    }
-
-    /// A message of any kind has arrived from a peer.
-    pub(crate) fn on_heard(&mut self, from: NodeId, dialect: Option<u32>) {
-        let is_suspect = self.links.get(&from).is_some_and(|link| link.is_suspect());
-        let has_changed = self.peers.on_heard(from, dialect, is_suspect);
-        if let Some(link) = self.links.get_mut(&from) {
-            link.on_heard(self.now);
-            if has_changed {
-                self.refresh_place();
-            }
-        }
-    }
-
-    /// A peer doesn't know a message. If this node sends it frames, another program has replaced
-    /// the gossiper node there.
-    pub(crate) fn on_refused(&mut self, from: NodeId) {
-        if self.speaks_frames(from) {
-            self.peers.on_refused(from);
-            self.links.get_mut(&from).into_iter().for_each(|link| link.on_refused());
-            self.refresh_place();
-        }
-    }
-
     /// A peer has answered a plain message.
     pub(crate) fn on_plain_answer(&mut self, from: NodeId, of: MessageId) {
         self.unshared.on_answer(of);
@@ -174,58 +48,6 @@ impl Node {
             self.usual_rtt = Some(Rtt::with(self.usual_rtt, self.now - sent));
             self.note_holder(value, from);
             self.unshared.on_held(value);
-        }
-    }
-
-    /// Handles what a frame says about its link.
-    pub(crate) fn on_link_frame(&mut self, from: NodeId, frame: &Frame) {
-        let (rates, own) = (Rates::of(&self.config), self.streams.incarnation());
-        let now = self.now;
-        let heard = self.link(from).on_frame(now, &rates, own, frame);
-        heard.held.iter().for_each(|&value| self.unshared.on_held(value));
-        if let Some(round_trip) = heard.round_trip {
-            self.usual_rtt = Some(Rtt::with(self.usual_rtt, round_trip));
-        }
-        if heard.is_back && self.config.only_frames {
-            // The other nodes return to this peer at other moments, and values get lost in between. The probe's digest
-            // came too early for those values.
-            self.link(from).show_at_once();
-        }
-        let is_tested = heard.round_trip.is_some() && self.place.crossings.untested.contains(&from);
-        // If a frame outside of the link has shown the restart, a root's first frame isn't a move.
-        if heard.is_back || heard.has_moved || heard.is_first || is_tested {
-            self.refresh_place();
-        }
-    }
-
-    /// Gathers what links need to know to decide when they need attention.
-    fn surroundings(&mut self) -> Surroundings {
-        let mut rates = Rates::of(&self.config);
-        let plain_timeout = matches!(self.overlay, Overlay::Given(_)).then_some(rates.timeout);
-        let first_digest = match self.config.strategy {
-            Strategy::Hybrid => FIRST_DIGEST.max(self.config.gossip_interval),
-            Strategy::Flood | Strategy::Tree | Strategy::Gossip => FIRST_DIGEST,
-        };
-        if self.usual_rtt.is_none() {
-            // No neighbor has ever answered in time. Perhaps the network is slow (RFC 6298, 5.5).
-            rates.back_off(self.unmeasured_suspects);
-        }
-        let burst = self.config.pace.saturating_mul(BURST - 1);
-        let values_at = Instant(self.paced_until.0.saturating_sub(burst.as_nanos() as u64));
-        let has_passed_on = !self.links.values().any(|link| link.owes_values());
-        let acks_from = if has_passed_on { Instant::START } else { values_at };
-        // Different for each node, and at most half a time-out.
-        let share = (self.me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u32;
-        Surroundings {
-            rates,
-            values_at,
-            acks_from: acks_from.max(self.relief.next_release().unwrap_or_default()),
-            usual_rtt: self.usual_rtt,
-            plain_timeout,
-            summary: self.summary(),
-            learned_at: self.learned_at,
-            digests_from: self.started_at + first_digest,
-            jitter: self.config.ack_timeout / 512 * share,
         }
     }
 
@@ -260,73 +82,6 @@ impl Node {
             self.stats.awaits_given_up += given_up as u64;
             excess = excess.saturating_sub(given_up);
         }
-    }
-
-    /// Sends each neighbor what is due. Returns whether the outbox had room for everything. The
-    /// rest stays due.
-    fn speak_to_all(&mut self, due: Vec<(NodeId, Due)>, around: &Surroundings) -> bool {
-        due.into_iter().all(|(peer, due)| {
-            let (has_budget, before) = (self.has_budget(), self.link(peer).bytes_in_flight());
-            if has_budget && due == Due::Values && self.config.only_frames {
-                self.send_batch(peer, around);
-            } else if has_budget {
-                self.speak(peer, due, around);
-            }
-            if let bytes @ 1.. = self.link(peer).bytes_in_flight() - before {
-                self.announce(peer, bytes, Vec::new());
-            }
-            has_budget
-        })
-    }
-
-    /// Sends a neighbor as many short frames as a long one would fill.
-    fn send_batch(&mut self, peer: NodeId, around: &Surroundings) {
-        let end = self.link(peer).bytes_in_flight() + FRAME_BYTES_MAX;
-        while let link = self.link(peer)
-            && let first @ Some(_) = link.first_owed()
-            && !link.is_busy()
-            && link.bytes_in_flight() < end
-        {
-            self.speak(peer, Due::Values, around);
-            debug_assert_ne!(self.link(peer).first_owed(), first, "a batch for {peer} never ends");
-        }
-    }
-
-    /// Returns when the next link needs attention.
-    pub(crate) fn next_due(&mut self) -> Option<Instant> {
-        if !self.backlog.is_empty() {
-            return Some(self.now);
-        }
-        let around = self.surroundings();
-        let links = self.links.values().filter_map(|link| link.next(&around));
-        links.map(|(at, _)| at).chain(self.next_repeat()).chain(self.relief.next_release()).min()
-    }
-
-    /// Charges the pacer for a batch of values. On average, a node may send one batch per pace.
-    ///
-    /// With credit left, it pays a tenth less. So ten values per second leave one by one at the
-    /// default pace of 100 ms. Without credit, it pays a tenth more. Otherwise, if the latency
-    /// equals the pace, each value would arrive just after a batch has left and wait for a whole
-    /// pace.
-    fn spend_credit(&mut self) {
-        let (pace, tenth) = (self.config.pace, self.config.pace / 10);
-        let has_left = self.now + pace.saturating_mul(BURST - 1) > self.paced_until + pace / 2;
-        let cost = if has_left { pace - tenth } else { pace.saturating_add(tenth) };
-        self.paced_until = self.paced_until.max(self.now) + cost;
-    }
-
-    fn due_links(&self, around: &Surroundings) -> Vec<(NodeId, Due)> {
-        let due = self.links.iter().filter_map(|(&peer, link)| {
-            let (at, due) = link.next(around)?;
-            (at <= self.now).then_some((peer, due))
-        });
-        due.collect()
-    }
-
-    /// Whether a link needs attention for this reason, for assertions.
-    fn is_still_due(&self, peer: NodeId, due: Due, around: &Surroundings) -> bool {
-        let next = self.links.get(&peer).and_then(|link| link.next(around));
-        next.is_some_and(|(at, reason)| at <= self.now && reason == due)
     }
 
     /// Handles a neighbor that hasn't acknowledged something in time.
@@ -405,6 +160,196 @@ impl Node {
         self.outbox.push(Output::Undelivered { neighbor, payload, direct });
     }
 
+    pub(crate) fn watched(&self) -> Watched<'_> {
+        Watched(self)
+    }
+
+    /// Updates the node's place in the tree. The old and the new uplink soon get a frame that shows
+    /// the change.
+    pub(crate) fn refresh_place(&mut self) {
+        let place = self.overlay.place(&self.members, &self.watched());
+        let before = core::mem::replace(&mut self.place, place);
+        self.links.values_mut().for_each(|link| link.compares = false);
+        let Place { uplink, neighbors, .. } = self.place.clone();
+        let is_flood = self.config.strategy == Strategy::Flood;
+        let is_computed = self.overlay.is_computed();
+        for &peer in &neighbors {
+            // On a given tree, a neighbor may be another program. Only gossip rounds compare with it.
+            let may_compare = !is_flood && (is_computed || self.speaks_frames(peer));
+            let link = self.link(peer);
+            // A node that speaks frames and doesn't relay leaves comparisons to this one.
+            let is_leaf = is_computed && link.uplink() == Some(peer);
+            link.compares = may_compare && (uplink == Some(peer) || is_leaf);
+        }
+        let must_introduce = self.overlay.attachment() == Attachment::ByChild;
+        if before.uplink != uplink && (!before.neighbors.is_empty() || must_introduce) {
+            // The old uplink may have acknowledged values without passing them on.
+            uplink.iter().for_each(|&peer| self.link(peer).schedule_digest());
+            let told = before.uplink.into_iter().chain(uplink.filter(|_| must_introduce));
+            told.for_each(|peer| self.link(peer).answer_soon());
+        }
+        if before.uplink.is_some_and(|peer| self.speaks(peer) == Speaks::Plain) {
+            self.serve_plain_neighbors(&before);
+        }
+        if self.overlay.has_zones() {
+            self.refresh_crossings(&before);
+        }
+    }
+
+    /// The uplink has turned out to be another program, which passed nothing on. New neighbors that
+    /// may not understand digests get the latest values one by one.
+    fn serve_plain_neighbors(&mut self, before: &Place) {
+        let first = self.store.len().saturating_sub(FRAME_RUMORS_MAX);
+        for peer in self.place.neighbors.clone() {
+            let is_new = before.neighbors.binary_search(&peer).is_err();
+            if is_new && !self.speaks_frames(peer) {
+                let values = self.store.values_from(first);
+                values.for_each(|value| self.link(peer).owe(value));
+            }
+        }
+    }
+
+    /// A message of any kind has arrived from a peer.
+    pub(crate) fn on_heard(&mut self, from: NodeId, dialect: Option<u32>) {
+        let is_suspect = self.links.get(&from).is_some_and(|link| link.is_suspect());
+        let has_changed = self.peers.on_heard(from, dialect, is_suspect);
+        if let Some(link) = self.links.get_mut(&from) {
+            link.on_heard(self.now);
+            if has_changed {
+                self.refresh_place();
+            }
+        }
+    }
+
+    /// A peer doesn't know a message. If this node sends it frames, another program has replaced
+    /// the gossiper node there.
+    pub(crate) fn on_refused(&mut self, from: NodeId) {
+        if self.speaks_frames(from) {
+            self.peers.on_refused(from);
+            self.links.get_mut(&from).into_iter().for_each(|link| link.on_refused());
+            self.refresh_place();
+        }
+    }
+
+    /// Handles what a frame says about its link.
+    pub(crate) fn on_link_frame(&mut self, from: NodeId, frame: &Frame) {
+        let (rates, own) = (Rates::of(&self.config), self.streams.incarnation());
+        let now = self.now;
+        let heard = self.link(from).on_frame(now, &rates, own, frame);
+        heard.held.iter().for_each(|&value| self.unshared.on_held(value));
+        if let Some(round_trip) = heard.round_trip {
+            self.usual_rtt = Some(Rtt::with(self.usual_rtt, round_trip));
+        }
+        if heard.is_back && self.config.only_frames {
+            // The other nodes return to this peer at other moments, and values get lost in between. The probe's digest
+            // came too early for those values.
+            self.link(from).show_at_once();
+        }
+        let is_tested = heard.round_trip.is_some() && self.place.crossings.untested.contains(&from);
+        // If a frame outside of the link has shown the restart, a root's first frame isn't a move.
+        if heard.is_back || heard.has_moved || heard.is_first || is_tested {
+            self.refresh_place();
+        }
+    }
+
+    /// Gathers what links need to know to decide when they need attention.
+    fn surroundings(&mut self) -> Surroundings {
+        let mut rates = Rates::of(&self.config);
+        let plain_timeout = matches!(self.overlay, Overlay::Given(_)).then_some(rates.timeout);
+        let first_digest = match self.config.strategy {
+            Strategy::Hybrid => FIRST_DIGEST.max(self.config.gossip_interval),
+            Strategy::Flood | Strategy::Tree | Strategy::Gossip => FIRST_DIGEST,
+        };
+        if self.usual_rtt.is_none() {
+            // No neighbor has ever answered in time. Perhaps the network is slow (RFC 6298, 5.5).
+            rates.back_off(self.unmeasured_suspects);
+        }
+        let burst = self.config.pace.saturating_mul(BURST - 1);
+        let values_at = Instant(self.paced_until.0.saturating_sub(burst.as_nanos() as u64));
+        let has_passed_on = !self.links.values().any(|link| link.owes_values());
+        let acks_from = if has_passed_on { Instant::START } else { values_at };
+        // Different for each node, and at most half a time-out.
+        let share = (self.me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u32;
+        Surroundings {
+            rates,
+            values_at,
+            acks_from: acks_from.max(self.relief.next_release().unwrap_or_default()),
+            usual_rtt: self.usual_rtt,
+            plain_timeout,
+            summary: self.summary(),
+            learned_at: self.learned_at,
+            digests_from: self.started_at + first_digest,
+            jitter: self.config.ack_timeout / 512 * share,
+        }
+    }
+
+    /// Sends each neighbor what is due. Returns whether the outbox had room for everything. The
+    /// rest stays due.
+    fn speak_to_all(&mut self, due: Vec<(NodeId, Due)>, around: &Surroundings) -> bool {
+        due.into_iter().all(|(peer, due)| {
+            let (has_budget, before) = (self.has_budget(), self.link(peer).bytes_in_flight());
+            if has_budget && due == Due::Values && self.config.only_frames {
+                self.send_batch(peer, around);
+            } else if has_budget {
+                self.speak(peer, due, around);
+            }
+            if let bytes @ 1.. = self.link(peer).bytes_in_flight() - before {
+                self.announce(peer, bytes, Vec::new());
+            }
+            has_budget
+        })
+    }
+
+    /// Sends a neighbor as many short frames as a long one would fill.
+    fn send_batch(&mut self, peer: NodeId, around: &Surroundings) {
+        let end = self.link(peer).bytes_in_flight() + FRAME_BYTES_MAX;
+        while let link = self.link(peer)
+            && let first @ Some(_) = link.first_owed()
+            && !link.is_busy()
+            && link.bytes_in_flight() < end
+        {
+            self.speak(peer, Due::Values, around);
+            debug_assert_ne!(self.link(peer).first_owed(), first, "a batch for {peer} never ends");
+        }
+    }
+
+    /// Returns when the next link needs attention.
+    pub(crate) fn next_due(&mut self) -> Option<Instant> {
+        if !self.backlog.is_empty() {
+            return Some(self.now);
+        }
+        let around = self.surroundings();
+        let links = self.links.values().filter_map(|link| link.next(&around));
+        links.map(|(at, _)| at).chain(self.next_repeat()).chain(self.relief.next_release()).min()
+    }
+
+    /// Charges the pacer for a batch of values. On average, a node may send one batch per pace.
+    ///
+    /// With credit left, it pays a tenth less. So ten values per second leave one by one at the
+    /// default pace of 100 ms. Without credit, it pays a tenth more. Otherwise, if the latency
+    /// equals the pace, each value would arrive just after a batch has left and wait for a whole
+    /// pace.
+    fn spend_credit(&mut self) {
+        let (pace, tenth) = (self.config.pace, self.config.pace / 10);
+        let has_left = self.now + pace.saturating_mul(BURST - 1) > self.paced_until + pace / 2;
+        let cost = if has_left { pace - tenth } else { pace.saturating_add(tenth) };
+        self.paced_until = self.paced_until.max(self.now) + cost;
+    }
+
+    fn due_links(&self, around: &Surroundings) -> Vec<(NodeId, Due)> {
+        let due = self.links.iter().filter_map(|(&peer, link)| {
+            let (at, due) = link.next(around)?;
+            (at <= self.now).then_some((peer, due))
+        });
+        due.collect()
+    }
+
+    /// Whether a link needs attention for this reason, for assertions.
+    fn is_still_due(&self, peer: NodeId, due: Due, around: &Surroundings) -> bool {
+        let next = self.links.get(&peer).and_then(|link| link.next(around));
+        next.is_some_and(|(at, reason)| at <= self.now && reason == due)
+    }
+
     /// Sends a neighbor a frame with everything that this node has to say to it.
     fn speak(&mut self, peer: NodeId, due: Due, around: &Surroundings) {
         let speaks_frames = self.speaks_frames(peer);
@@ -470,5 +415,35 @@ impl Node {
             hops: self.store.delivery(value).hops,
             payload: self.store.payload(value),
         }
+    }
+}
+
+/// The links and peers, as the overlay sees them.
+pub(crate) struct Watched<'a>(&'a Node);
+
+impl View for Watched<'_> {
+    fn is_suspect(&self, peer: NodeId) -> bool {
+        self.0.links.get(&peer).is_some_and(|link| link.is_suspect())
+    }
+
+    fn is_leaf(&self, peer: NodeId) -> bool {
+        self.0.speaks(peer) == Speaks::Plain || self.uplink_of(peer) == Some(peer)
+    }
+
+    fn uplink_of(&self, peer: NodeId) -> Option<NodeId> {
+        self.0.links.get(&peer)?.uplink()
+    }
+
+    fn is_root(&self, peer: NodeId) -> bool {
+        self.0.links.get(&peer).is_some_and(|link| link.is_root())
+    }
+
+    fn has_outlasted(&self, peer: NodeId, suspect: NodeId) -> bool {
+        let since = self.0.links.get(&suspect).and_then(|link| link.suspect_since());
+        self.0.links.get(&peer).and_then(|link| link.answered()) > since
+    }
+
+    fn remarkable(&self) -> impl Iterator<Item = NodeId> {
+        self.0.links.keys().copied()
     }
 }

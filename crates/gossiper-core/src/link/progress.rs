@@ -7,7 +7,7 @@
 use core::time::Duration;
 
 use super::{Link, covers};
-use crate::bulk::{BULK_BYTES, POSTPONED_MAX};
+use crate::large::bulk::{BULK_BYTES, POSTPONED_MAX};
 use crate::{Acked, Instant};
 
 /// QUIC sends a lost datagram again within about a second. Its arrival and the next report take a little longer.

@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
 
-use crate::bulk::RELAYED_INTERVAL;
+use crate::large::bulk::RELAYED_INTERVAL;
 use crate::link::{Link, Oldest, Pace};
 use crate::node::Node;
 use crate::overlay::{LARGE, View as _};

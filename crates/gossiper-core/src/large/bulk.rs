@@ -265,11 +265,6 @@ impl Node {
         values.filter(|&value| self.is_large(value)).filter_map(|value| self.id_of(value))
     }
 
-    /// Whether a value has a tree of its own.
-    pub(crate) fn is_large(&self, value: ValueIx) -> bool {
-        self.own_tree(value).is_some()
-    }
-
     /// A peer has reported how many bytes of a packet from this node have arrived.
     fn on_reported(&mut self, to: NodeId, arrived: usize) {
         let others = self.links.keys().filter(|&&peer| peer != to && self.is_sending_slowly(peer));
