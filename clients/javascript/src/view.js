@@ -2,7 +2,7 @@
 
 import { changeOf, entryOf } from "./encoding.js";
 import { GossiperError, UnavailableError } from "./errors.js";
-import { isSameValue } from "./records.js";
+import { isRenewal, isSameValue, nameOf } from "./records.js";
 import { Replica } from "./replica.js";
 import { onAbort } from "./signals.js";
 import { traceOf } from "./warnings.js";
@@ -11,11 +11,15 @@ import { SILENCE, Watch } from "./watch.js";
 /** @import * as api from "../types.js" */
 /** @import { Cache } from "./cache.js" */
 /** @import { Closable, Nodes } from "./nodes.js" */
+/** @import { KeyRecord } from "./records.js" */
 
-// The least time between two writes of the cache file. Renewals also change it.
+// The least time between two writes of the cache file.
 const SAVE_PAUSE = 250;
-// Without renewals, the file is written after this part of the shortest TTL, which it may then lack.
+// While keys are only renewed, the file is written after this part of the shortest TTL.
 const REFRESH_SHARE = 0.1;
+// A renewal is written at least this long before its key would expire in the file. That is twice the
+// file's usual lag.
+const EXPIRY_MARGIN = 1000;
 // If callbacks fall this far behind, they get only the last change of each key.
 const BACKLOG_MAX = 10_000;
 // After an unexpected exception, the view waits this long before it tries again.
@@ -83,6 +87,11 @@ export class View {
   #pending = new Map();
   #isSaved = true;
   #nextSave = 0;
+  /** The records of the last write. @type {Map<string, KeyRecord>} */
+  #savedRecords = new Map();
+  /** When `REFRESH_SHARE` of the shortest TTL has passed since the last write. */
+  #refreshPeriodEnd = Infinity;
+  /** When to write the renewals that the file lacks. It is infinite if there are none. */
   #nextRefresh = Infinity;
   /** @type {Promise<void> | undefined} */
   #saving;
@@ -269,9 +278,10 @@ export class View {
       else this.#publish(updates.filter(({ reason }) => reason === "expired"));
     }
     this.#isSaved &&= cluster === this.#replica.cluster;
-    const { isLive } = this.#replica;
+    const { isLive, renewals } = this.#replica;
     if (this.#nextRefresh < Infinity && isLive !== wasLive) this.#isSaved = false;
-    if (isLive && now >= this.#nextRefresh) this.#isSaved = false;
+    // Without renewals, only a live node extends the TTLs.
+    if (now >= this.#nextRefresh && (renewals || isLive)) this.#isSaved = false;
     return events;
   }
 
@@ -284,12 +294,28 @@ export class View {
   #publish(updates) {
     const changes = updates.filter((data) => !isSameValue(this.#entries.get(data.key), data));
     for (const data of updates) {
-      this.#isSaved = false;
       this.#pending.delete(data.key);
       if (data.removed) this.#entries.delete(data.key);
       else this.#entries.set(data.key, data);
     }
+    this.#scheduleSave(updates);
     if (changes.length > 0) this.#callbacks.notify(changes);
+  }
+
+  /**
+   * A renewal waits for the next refresh, and any other update is written at once.
+   * @param {any[]} updates
+   */
+  #scheduleSave(updates) {
+    for (const data of updates) {
+      const saved = this.#savedRecords.get(nameOf(data));
+      if (!saved || !isRenewal(saved, { data, ends: Infinity })) {
+        this.#isSaved = false;
+        return;
+      }
+      const due = Math.min(this.#refreshPeriodEnd, saved.ends - EXPIRY_MARGIN);
+      this.#nextRefresh = Math.min(this.#nextRefresh, due);
+    }
   }
 
   /** Only values that were complete at a node go into the file. */
@@ -299,14 +325,15 @@ export class View {
   }
 
   #save() {
-    const began = performance.now();
+    const [began, { memory, renewals }] = [performance.now(), this.#replica];
     this.#isSaved = true;
-    if (!this.#replica.renewals) {
-      let ttl = Infinity;
-      for (const data of this.#entries.values()) ttl = Math.min(ttl, data.lifetime_ms ?? Infinity);
-      this.#nextRefresh = began + Math.max(1000, REFRESH_SHARE * ttl);
-    }
-    return (this.#saving = this.#cache?.save(this.#replica.memory).then((isSaved) => {
+    this.#savedRecords = memory.records;
+    let ttl = Infinity;
+    for (const data of this.#entries.values()) ttl = Math.min(ttl, data.lifetime_ms ?? Infinity);
+    this.#refreshPeriodEnd = began + Math.max(1000, REFRESH_SHARE * ttl);
+    // A view without renewals must assume that its keys are renewed all the time.
+    this.#nextRefresh = renewals ? Infinity : this.#refreshPeriodEnd;
+    return (this.#saving = this.#cache?.save(memory).then((isSaved) => {
       this.#isSaved &&= isSaved;
       // A large view spends at most a tenth of a core on the file. Waiting for the disk or for other
       // views doesn't count, or a stall of one second would delay the next write by nine more.

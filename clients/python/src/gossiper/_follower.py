@@ -11,14 +11,18 @@ from ._cursors import Event
 from ._errors import UnavailableError, log
 from ._models import Change
 from ._nodes import Nodes
+from ._records import Name, Record, is_renewal
 from ._replica import Memory, Replica
 from ._threads import in_thread
 from ._watch import SILENCE, Watch
 
-# The least time between two writes of the cache file, in seconds. Renewals also change it.
+# The least time between two writes of the cache file, in seconds.
 SAVE_PAUSE = 0.25
-# Without renewals, the file is written after this part of the shortest TTL, which it may then lack.
+# While keys are only renewed, the file is written after this part of the shortest TTL.
 REFRESH_SHARE = 0.1
+# A renewal is written at least these seconds before its key would expire in the file. That is twice
+# the file's usual lag.
+EXPIRY_MARGIN = 1.0
 # After an unexpected exception, the view waits these seconds before it tries again.
 FAILURE_PAUSE = 1.0
 
@@ -44,7 +48,12 @@ class Follower:
         self._is_saved = True
         self._saving: asyncio.Task[None] | None = None
         self._next_save = -math.inf
+        self._saved_records: dict[Name, Record] = {}
+        """The records of the last write."""
+        self._refresh_period_end = math.inf
+        """When `REFRESH_SHARE` of the shortest TTL has passed since the last write."""
         self._next_refresh = math.inf
+        """When to write the renewals that the file lacks. It is infinite if there are none."""
 
     @property
     def is_current(self) -> bool:
@@ -167,7 +176,9 @@ class Follower:
         self._is_saved &= replica.cluster == cluster
         if self._next_refresh < math.inf and replica.is_live != was_live:
             self._is_saved = False
-        self._is_saved &= not (replica.is_live and now >= self._next_refresh)
+        # Without renewals, only a live node extends the TTLs.
+        if now >= self._next_refresh and (replica.renewals or replica.is_live):
+            self._is_saved = False
         if replica.is_live:
             self._inherited_until = None
         if self._inherited_until is None:
@@ -195,9 +206,19 @@ class Follower:
         if not self._pending:
             # Otherwise, each later iteration would scan all the deleted slots.
             self._pending.clear()
-        self._is_saved = False
+        self._schedule_save(updates)
         if changes:
             self.notify(changes)
+
+    def _schedule_save(self, updates: list[Change]) -> None:
+        """A renewal waits for the next refresh, and any other update is written at once."""
+        for update in updates:
+            saved = self._saved_records.get((update.topic, update.key))
+            if saved is None or not is_renewal(saved, Record(update)):
+                self._is_saved = False
+                return
+            due = min(self._refresh_period_end, saved.ends - EXPIRY_MARGIN)
+            self._next_refresh = min(self._next_refresh, due)
 
     @property
     def _must_save(self) -> bool:
@@ -214,10 +235,11 @@ class Follower:
     async def _save(self) -> None:
         assert self._cache is not None
         cache, memory, began = self._cache, self._replica.memory, _clock.now()
-        self._is_saved = True
-        if not self._replica.renewals:
-            ttls = (it.change.ttl or math.inf for it in memory.records.values())
-            self._next_refresh = began + max(1, REFRESH_SHARE * min(ttls, default=math.inf))
+        self._is_saved, self._saved_records = True, memory.records
+        ttls = (it.change.ttl or math.inf for it in memory.records.values())
+        self._refresh_period_end = began + max(1, REFRESH_SHARE * min(ttls, default=math.inf))
+        # A view without renewals must assume that its keys are renewed all the time.
+        self._next_refresh = math.inf if self._replica.renewals else self._refresh_period_end
 
         def save() -> tuple[bool, float]:
             before = time.thread_time()

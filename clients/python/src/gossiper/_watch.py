@@ -85,8 +85,9 @@ class Watch:
         if self._connection and not self._is_settled and not self._searching:
             self._searching = asyncio.create_task(self._search(self._connection.url))
         tasks = [it for it in [self._reading, self._searching] if it]
-        self._is_resting = self._replica.is_idle and _clock.now() < self.rests_until
-        timeout = None if self._is_resting else TICK
+        rest = self.rests_until - _clock.now()
+        self._is_resting = self._replica.is_idle and rest > 0
+        timeout = (rest if rest < math.inf else None) if self._is_resting else TICK
         await asyncio.wait(tasks, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
         if self._searching and self._searching.done():
             searching, self._searching = self._searching, None
