@@ -229,7 +229,7 @@ impl Store {
     /// successful sync, but it needn't be set again after a failed one. It also gets the room that is
     /// reserved for housekeeping.
     pub fn set_note(&mut self, name: &str, value: Bytes) {
-        if self.note(name).map_or(&[][..], |current| current) == value {
+        if self.is_note_set_to(name, &value) {
             return;
         }
         self.notes.insert(name.into(), value.clone());
@@ -238,9 +238,15 @@ impl Store {
             return;
         }
         match self.make_room(NOTE, name.as_bytes(), &value) {
+            // A new segment begins with a newer list of files, which also has the segment that has just ended.
+            Ok(_) if !self.is_note_set_to(name, &value) => {}
             Ok(shape) => _ = self.stage(shape, name.as_bytes(), &value),
             Err(_) => self.owes_notes = true,
         }
+    }
+
+    fn is_note_set_to(&self, name: &str, value: &[u8]) -> bool {
+        self.note(name).map_or(&[][..], |current| current) == value
     }
 
     /// The value of a note.

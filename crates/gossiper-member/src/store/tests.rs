@@ -224,7 +224,7 @@ fn check_incomplete_copy(disk: &Faulty, locations: &BTreeMap<u64, Location>, ran
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_nothing_that_was_synced_is_lost_in_the_first_seeds() {
-    for_seeds(0..20, play);
+    for_seeds((0..20).chain([17_990_780_000_238, 17_990_780_001_424]), play);
 }
 
 /// Each run plays other seeds.
@@ -605,6 +605,25 @@ fn a_missing_file_is_damage_until_the_start_is_noted() {
     finish(|| compact(&mut store, &mut locations).unwrap());
     drop(store);
     assert_eq!(damage(&disk), (vec![], locations.len()));
+}
+
+#[test]
+fn a_segment_that_ends_because_the_new_list_of_files_does_not_fit_is_on_that_list() {
+    let disk = Faulty::new(1, usize::MAX);
+    let (mut store, _) = open(&disk, 1);
+    let expired = append(&mut store, 1).unwrap();
+    store.end_active().unwrap();
+    store.forget(expired);
+    let kept = append(&mut store, 2).unwrap();
+    // The segment has room for its index, but for no further note.
+    let needed = Shape::SYNCED.size() + Shape::SYNCED.index_size() + TRAILER;
+    let active = store.active.as_mut().unwrap();
+    active.len -= active.rest() - needed;
+    store.compact(expired.file, &mut |_, _, _| Keep::Nothing, &mut |_, _| ()).unwrap();
+    assert!(store.has_file(kept.file));
+    let mut copy = disk.copy();
+    copy.remove(kept.file).unwrap();
+    assert_eq!(damage(&copy), (vec![format!("file {} is missing", kept.file)], 0));
 }
 
 #[test]
