@@ -7,7 +7,7 @@
 //! With zones, the uplink is in the node's own zone, and so is a third ring. A node without an uplink is
 //! its zone's *border*, and needs the borders of all other zones. Members without a zone count as one more.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem;
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,8 @@ use crate::format::record::SPARSE;
 use crate::model::random::hash;
 
 /// Up to the first size, a cluster is a full mesh, and above the second one it isn't. In between, it
-/// keeps its shape, so that a single member never changes that back and forth.
+/// keeps its shape, so that a single member never changes that back and forth. If members disagree, as after a
+/// partition in which one side has grown, all give up the full mesh.
 pub(crate) const MESH_UPTO: usize = 64;
 const SPARSE_ABOVE: usize = 80;
 /// A version that needs a full mesh can't join a cluster that has this many members.
@@ -91,8 +92,9 @@ impl Links {
 
     /// The list or the connections have changed.
     pub(super) fn reshape(&mut self, now: Instant) {
-        let is_sparse =
-            self.members.count() > if self.was_sparse { MESH_UPTO } else { SPARSE_ABOVE };
+        // Only a node without a full mesh lets a connection go.
+        let was_sparse = self.was_sparse || self.links.values().any(|link| !link.is_needed_there);
+        let is_sparse = self.members.count() > if was_sparse { MESH_UPTO } else { SPARSE_ABOVE };
         if is_sparse != self.is_sparse() {
             let whom = if is_sparse { "only some" } else { "all" };
             tracing::info!("connecting to {whom} of the {} members", self.members.count());
@@ -106,7 +108,7 @@ impl Links {
             (self.sparse, self.was_sparse) =
                 (is_sparse.then(|| Sparse { news, ..Sparse::default() }), is_sparse);
             if !is_sparse {
-                self.say_needs(|_| true);
+                self.say_needs(|_| true, now);
                 self.dial_members(now);
             }
         }
@@ -147,10 +149,10 @@ impl Links {
             }
         }
         self.dial_only(&needed, now);
-        self.flood(&needed);
+        self.flood();
         // The old connections serve until the new uplink is there.
         let is_attached = uplink.is_none_or(|uplink| self.links.contains_key(&uplink));
-        self.say_needs(|link| needed.contains(&link.key) || link.is_needed && !is_attached);
+        self.say_needs(|link| needed.contains(&link.key) || link.is_needed && !is_attached, now);
         if let Some(sparse) = &mut self.sparse {
             sparse.uplink = if is_attached { uplink } else { sparse.uplink };
         }
@@ -195,8 +197,8 @@ impl Links {
         self.reshape(now);
     }
 
-    /// Passes news on to all peers. Earlier versions are everyone's peers, and hear it from their partners.
-    fn flood(&mut self, needed: &BTreeSet<Key>) {
+    /// Passes news on to all peers. Earlier versions are everyone's peers, and hear it from the nodes that need them.
+    fn flood(&mut self) {
         let news = self.sparse.as_mut().map(|it| mem::take(&mut it.news)).unwrap_or_default();
         let news = Vec::from_iter(
             news.iter().filter_map(|(name, from)| Some((self.members.get(name)?, *from))),
@@ -204,18 +206,26 @@ impl Links {
         for (&to, link) in &self.links {
             let members =
                 Vec::from_iter(news.iter().filter(|it| it.1 != Some(to)).map(|it| it.0.clone()));
-            if !members.is_empty() && (link.format >= SPARSE || needed.contains(&link.key)) {
+            if !members.is_empty() && (link.format >= SPARSE || link.is_needed) {
                 self.outputs.push(Output::Tell { to, members });
             }
         }
     }
 
-    fn say_needs(&mut self, needs: impl Fn(&super::Link) -> bool) {
+    fn say_needs(&mut self, needs: impl Fn(&super::Link) -> bool, now: Instant) {
+        let mut uninformed = Vec::new();
         for (&to, link) in &mut self.links {
             if link.is_needed != needs(link) {
                 link.is_needed = !link.is_needed;
                 self.outputs.push(Output::Need { to, is_needed: link.is_needed });
+                if link.is_needed && link.format < SPARSE {
+                    uninformed.push(to);
+                }
             }
+        }
+        // While the rings were changing, an earlier version may have had no partner to tell it the news.
+        for to in uninformed {
+            self.tell_everything(to, now);
         }
     }
 

@@ -495,6 +495,28 @@ fn a_member_whose_removal_has_made_a_full_mesh_takes_that_shape_when_it_is_back(
 }
 
 #[test]
+fn members_that_hear_of_a_join_and_a_departure_in_different_orders_agree_on_the_shape() {
+    let mut cluster = Cluster::new();
+    let listed = |number| member(&format!("n{number}"), number);
+    for me in 0..6 {
+        let list = (0..80).map(listed).collect();
+        cluster.nodes.push(Links::new(listed(me), 1, list, me, cluster.now));
+    }
+    cluster.run(SOON);
+    let (joined, left) = (listed(80), Member { has_left: true, ..listed(79) });
+    for (at, node) in cluster.nodes.iter_mut().enumerate() {
+        // Only the first node counts 81 members for a moment.
+        let news = if at == 0 { [&joined, &left] } else { [&left, &joined] };
+        for record in news {
+            node.learn(NodeId(79), vec![record.clone()], cluster.now);
+        }
+    }
+    cluster.run(SOON);
+    let shapes = cluster.nodes.iter().map(|node| (node.members.count(), node.is_sparse()));
+    assert_eq!(Vec::from_iter(shapes), [(80, true); 6]);
+}
+
+#[test]
 fn a_version_that_needs_a_full_mesh_stays_in_a_large_cluster_but_can_not_join_it() {
     let now = Instant::now();
     let stored = (2..=100).map(|number| member(&format!("n{number}"), number)).collect();

@@ -1,7 +1,5 @@
 //! Generated operations and faults. After each round of them, the cluster must [settle](rules::check_settled).
 
-use std::ops::Range;
-
 use super::network::{Folder, Network, SECRET};
 use super::*;
 use crate::model::seeds::for_seeds;
@@ -403,7 +401,7 @@ impl Churn {
 }
 
 /// Plays some rounds for each seed, with the cluster that `begin` starts.
-fn churn(seeds: Range<u64>, rounds: usize, begin: impl Fn(&mut Churn)) {
+fn churn(seeds: impl IntoIterator<Item = u64>, rounds: usize, begin: impl Fn(&mut Churn)) {
     for_seeds(seeds, |seed| {
         let mut churn = Churn {
             network: Network::new(seed),
@@ -438,7 +436,7 @@ fn slow_a_full_mesh_settles_after_any_churn() {
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_the_rest_of_a_large_cluster_settles_after_any_churn() {
-    churn(0..14, 4, |churn| {
+    churn((0..14).chain([17_990_780_002_052]), 4, |churn| {
         let (listed, is_sparse) = [(65, true), (70, true), (90, true), (80, false)][churn.below(4)];
         churn.restore(if is_sparse { 10 } else { 4 }, listed, is_sparse, true);
     });

@@ -204,6 +204,12 @@ fn check_connections(
             "keeps its connection to n{}",
             wire.peer
         );
+        let is_spare_there = other_end.is_some_and(|end| !end.is_needed);
+        ensure!(
+            !is_mesh || !is_spare_there || host.format < SPARSE,
+            "keeps a full mesh although n{} doesn't",
+            wire.peer
+        );
         outdated.extend((wire.greeting.format < FORMAT).then(|| wire.greeting.member.name.clone()));
     }
     ensure!(BTreeSet::from_iter(links.outdated(FORMAT)) == outdated, "misjudges releases");
