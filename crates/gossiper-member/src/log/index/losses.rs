@@ -55,6 +55,15 @@ impl Loss {
         let all = self.topics.named.values().chain([&self.topics.crowd.lost, &self.unattributed]);
         all.flat_map(Progress::ids).copied().collect()
     }
+
+    /// Whether a topic may have lost this message, or a later one of its publisher.
+    pub(crate) fn covers(&self, id: RumorId, topic: &str) -> bool {
+        let TopicLosses { named, crowd } = &self.topics;
+        self.awaited.covers(id)
+            || self.unattributed.covers(id)
+            || named.get(topic).is_some_and(|lost| lost.covers(id))
+            || crowd.lost.covers(id) && crowd.topics.may_have(topic)
+    }
 }
 
 /// The positions of the last few notices, in rising order. No message has these positions.
@@ -109,6 +118,8 @@ pub(crate) struct Concerned {
     pub(crate) is_everyone: bool,
     pub(crate) crowd: Option<Arc<TopicFilter>>,
     pub(crate) topics: Vec<Arc<str>>,
+    /// What the notices report.
+    pub(crate) losses: Vec<Arc<Loss>>,
 }
 
 /// The notices for messages that never reached this node, and the limit of its knowledge about topics.
@@ -200,7 +211,8 @@ impl Losses {
             loss.is_unknown || !loss.awaited.is_empty() || !loss.unattributed.is_empty();
         let crowd =
             Some(&loss.topics.crowd).filter(|it| !it.is_empty()).map(|it| it.topics.clone());
-        self.unshown.push((position, Concerned { is_everyone, crowd, topics }));
+        let losses = vec![Arc::new(loss.clone())];
+        self.unshown.push((position, Concerned { is_everyone, crowd, topics, losses }));
         self.latest.add(position, self.shown);
         self.place(position, loss);
     }
@@ -302,6 +314,7 @@ impl Losses {
                 Arc::make_mut(all.crowd.get_or_insert_default()).merge(&crowd);
             }
             all.topics.extend(concerned.topics);
+            all.losses.extend(concerned.losses);
         }
         all
     }

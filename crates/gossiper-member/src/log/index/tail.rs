@@ -18,6 +18,7 @@ use crate::model::time::{Clock, LogTime};
 
 mod feed;
 mod horizon;
+mod noticed;
 mod overtaking;
 
 pub(crate) use feed::Tails;
@@ -147,8 +148,9 @@ impl Visible<'_> {
 /// - A publisher's short-lived messages leave it in order, and may overtake its other messages.
 /// - Each notice of messages that never reached the node leaves it, too.
 /// - A notice comes no later than the messages after it.
-/// - A notice also stands for the messages of its topics that still wait before the last gap. They would follow the
-///   notice, so a reader that starts over at the notice would run into that gap unawares.
+/// - A notice also stands for the messages of its topics that still wait before the last gap, in the tail or
+///   in the log. They would follow the notice, so a reader that starts over at the notice would run into that
+///   gap unawares.
 #[derive(Clone, Debug)]
 pub struct Tail(Arc<Shared>);
 

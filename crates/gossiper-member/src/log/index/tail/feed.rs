@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use gossiper_core::{RumorId, StreamDigest};
 
 use super::horizon::Horizon;
+use super::noticed::Noticed;
 use super::overtaking::Overtaking;
 use super::{Queue, Shared, Tail, Visible};
 use crate::format::attribution::Extent;
@@ -25,6 +26,7 @@ pub(crate) struct Tails {
     tails: Vec<Weak<Shared>>,
     overtaking: Overtaking,
     horizon: Horizon,
+    noticed: Noticed,
     /// The shortest one that a message or a tail has had. All members should use the same.
     lifetime: Option<Lifetime>,
     /// See [`Log::too_old`].
@@ -81,9 +83,11 @@ impl Tails {
             }
         }
         if self.has_any() {
+            concerned.iter().flat_map(|it| &it.losses).for_each(|loss| self.noticed.add(loss));
             messages.retain(|it| {
                 !it.record.topic().starts_with(INTERNAL)
                     && !self.horizon.hides(sources, it.id, it.published)
+                    && !self.noticed.covers(it.id, it.record.topic())
             });
             self.all().for_each(|tail| tail.push(concerned, &messages, now));
         }

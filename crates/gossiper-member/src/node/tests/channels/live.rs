@@ -324,6 +324,34 @@ fn no_message_from_before_a_gap_follows_the_notice_of_that_gap() {
     }
 }
 
+#[test]
+fn no_held_message_from_between_two_gaps_follows_their_notice() {
+    for is_short_lived in [false, true] {
+        let default = Retention { count: 2, ..Retention::default() };
+        let mut cluster = Cluster::retaining(2, Retentions { default, ..Retentions::default() });
+        cluster.connect(0, 1);
+        let tail = cluster.tail(1, LIFETIME);
+        cluster.write(0, "hall", "first");
+        cluster.run_for(SECOND);
+        assert_eq!(cluster.take(&tail), ["first"]);
+        cluster.loses = Box::new(|packet| {
+            let Packet::Frame { records, .. } = packet else { return false };
+            records.iter().flatten().any(|record| record.payload() == "lost")
+        });
+        let room = ["lost", "between", "lost", "after", "last"].map(|text| ("room", text));
+        for (topic, text) in [&room[..2], &[("hall", "other")], &room[2..]].concat() {
+            if is_short_lived {
+                cluster.say(0, topic, text);
+            } else {
+                cluster.write(0, topic, text);
+            }
+            cluster.run_for(SECOND / 50);
+        }
+        cluster.run_until(|cluster| cluster.history(1, "room").contains(&"last".into()));
+        assert_eq!(cluster.take(&tail), ["lost room", "other", "after", "last"]);
+    }
+}
+
 /// The rule: between two notices, a tail has each publisher's short-lived messages in order and without a gap. It
 /// ends with the last one, or with a notice.
 #[test]
