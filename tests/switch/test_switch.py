@@ -20,7 +20,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from cluster import Cluster, http, partitioned
+from cluster import Cluster, http, partitioned, wait_until
 
 HERE = Path(__file__).parent
 PROGRAMS = {
@@ -189,17 +189,34 @@ def emptied(scene):
 
 @contextmanager
 def filled(scene):
-    """The victim's volume is full, so it can't store the change."""
+    """The victim's volume is full, so it can't store the change.
+
+    The victim has some space in reserve, and can't evict values to make more. Using that space up
+    can take any time, so the fault begins after the last value that the victim has stored.
+    """
     run(f"mount -o remount,size={used_bytes(scene.volume)} {scene.volume}")
-    # The node has some space in reserve, and can't evict values to make more.
-    ballast = scene.writer.topic("ballast")
     for key in itertools.count():
-        if http.get(f"{scene.victim.url}/readyz").status_code != 200:
+        if not stores_ballast(scene, str(key)):
             break
-        if ballast.set(str(key), os.urandom(2**20), reach=3, reach_timeout=0.5).reached:
-            scene.began = time.monotonic()
+        scene.began = time.monotonic()
     yield
     run(f"mount -o remount,size=400m {scene.volume}")
+
+
+def stores_ballast(scene, key):
+    """Writes a large value at another node, and waits until the victim has it or is full."""
+    url = scene.victim.url
+    receipt = scene.writer.topic("ballast").set(key, os.urandom(2**20))
+
+    def is_stored():
+        headers = http.head(f"{url}/v1/topics/ballast/keys/{key}").headers
+        return headers.get("gossiper-id") == receipt.id
+
+    def is_full():
+        return "the volume is full" in http.get(f"{url}/readyz").text
+
+    wait_until(lambda: is_stored() or is_full())
+    return not is_full()
 
 
 def used_bytes(volume):
