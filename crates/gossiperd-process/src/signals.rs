@@ -1,6 +1,7 @@
 //! Ends the process on SIGTERM and SIGINT.
 
 use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{OnceLock, mpsc};
 use std::time::Duration;
 use std::{fs, io, process, thread};
@@ -11,6 +12,8 @@ use tokio::sync::{oneshot, watch};
 
 /// How long a node may take to stop. This leaves the system a second of the five that we promise.
 const STOP_TIME_MAX: Duration = Duration::from_secs(4);
+/// How much of that second the last warning may take.
+const WARNING_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// Calls `then` at the first signal. It has its own thread, because a disk or a log that hangs can
 /// block all others.
@@ -93,7 +96,41 @@ pub fn delay_exit() -> io::Result<impl Future<Output = i32>> {
 /// Ends the process if stopping takes too long. Everything that it has acknowledged is already on disk.
 fn exit_soon() {
     thread::sleep(STOP_TIME_MAX);
+    let exit_later = || {
+        thread::sleep(WARNING_TIME_MAX);
+        process::exit(0);
+    };
+    // A node that was frozen or starved hasn't reached its own deadlines. Logging may block, so another timer runs meanwhile.
+    if RUNNING_NODES.load(Ordering::Relaxed) > 0 && thread::Builder::new().spawn(exit_later).is_ok()
+    {
+        tracing::warn!(
+            target: "gossiperd::signals",
+            "the stop takes too long, so the process ends now: peers may lack this node's last \
+             messages, and if keys were being written, repeat that upload or import"
+        );
+    }
     process::exit(0);
+}
+
+static RUNNING_NODES: AtomicUsize = AtomicUsize::new(0);
+
+/// A node that has yet to finish its requests, and to hear from its peers. If a stop runs out of time while such a node
+/// exists, the process warns before it exits.
+pub struct RunningNode(());
+
+impl RunningNode {
+    /// The node counts until the result is dropped.
+    #[must_use]
+    pub fn register() -> Self {
+        RUNNING_NODES.fetch_add(1, Ordering::Relaxed);
+        Self(())
+    }
+}
+
+impl Drop for RunningNode {
+    fn drop(&mut self) {
+        RUNNING_NODES.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 /// Whether the user or the system wants the process to stop.

@@ -35,6 +35,7 @@ use std::time::{Duration, Instant};
 use axum::routing::{delete, get, post};
 use axum::{Extension, Router, middleware};
 use gossiper_net::Gossiper;
+use gossiperd_process::signals::RunningNode;
 use tokio::task;
 
 use self::express::Express;
@@ -58,6 +59,7 @@ pub(crate) async fn serve(
     lifecycle: Arc<Lifecycle>,
     stop: impl Future<Output = ()>,
 ) {
+    let _running = RunningNode::register();
     let outage = Arc::new(Outage::new(gossiper.clone()));
     let express = Express { gossiper: gossiper.clone(), guard: guard.clone() };
     let changes = changes::InFlight::default();

@@ -77,7 +77,28 @@ fn a_node_that_stops_first_finishes_the_request_that_it_has_begun() {
     // A stop has a time limit, which an overloaded machine can exceed.
     let has_warned = node.logged().contains("repeat that upload");
     node.start();
+    node.api.wait_until_started();
     assert!(keys(&node).len() == 5_000 || has_warned);
+}
+
+#[test]
+fn a_node_that_is_frozen_beyond_the_time_limit_of_its_stop_warns() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(2, &[]);
+    // The stop waits for this peer.
+    signal_process(nodes[1].pid(), Signal::STOP);
+    let node = &mut nodes[0];
+    node.api.publish("t", "unconfirmed");
+    let was_connected = |log: &str| !log.contains("the connection to b has ended");
+    signal_process(node.pid(), Signal::TERM);
+    wait_until("the node is stopping", || node.logged().contains("stopping"));
+    signal_process(node.pid(), Signal::STOP);
+    std::thread::sleep(Duration::from_secs(4));
+    signal_process(node.pid(), Signal::CONT);
+    assert_eq!(node.wait_for_exit(), Some(0));
+    let log = node.logged();
+    let (_, since_signal) = log.split_once("stopping").unwrap();
+    assert!(since_signal.contains("WARN") || !was_connected(&log), "{log}");
 }
 
 #[test]
