@@ -47,10 +47,13 @@ impl Stalls {
 
     /// The longest time for which the machine may have held up this node or its messages within `span`.
     pub(super) fn of_node(&self, node: usize, span: &Range<Instant>) -> Duration {
-        within(&self.host, span).max(within(&self.nodes[node], span))
+        // A node's wait adds to the host's stalls only as far as it can't have coincided with those.
+        let apart = parts_within(&self.nodes[node], span)
+            .map(|part| part.length.saturating_sub(within(&self.host, &part.span)));
+        within(&self.host, span) + apart.sum::<Duration>()
     }
 
-    /// The same for the node that was held up longest.
+    /// The longest time for which the machine has held up the host, or any one node, within `span`.
     pub(super) fn of_any(&self, span: &Range<Instant>) -> Duration {
         self.nodes.iter().map(|it| within(it, span)).fold(within(&self.host, span), Duration::max)
     }
@@ -67,14 +70,31 @@ impl Stalls {
 }
 
 fn within(stalls: &[Stall], span: &Range<Instant>) -> Duration {
+    parts_within(stalls, span).map(|part| part.length).sum()
+}
+
+/// As much of each stall as can lie within `span`.
+fn parts_within(stalls: &[Stall], span: &Range<Instant>) -> impl Iterator<Item = Stall> {
     let first = stalls.partition_point(|it| it.span.end <= span.start);
-    let stalls = stalls[first..].iter().take_while(|it| it.span.start < span.end);
-    stalls.map(|it| it.length.min(it.span.end.min(span.end) - it.span.start.max(span.start))).sum()
+    stalls[first..].iter().take_while(|it| it.span.start < span.end).map(|it| {
+        let span = it.span.start.max(span.start)..it.span.end.min(span.end);
+        Stall { length: it.length.min(span.end - span.start), span }
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stalls_of_a_node_and_of_the_host_add_up_unless_they_may_have_coincided() {
+        let at = |seconds| Instant::START + Duration::from_secs(seconds);
+        let mut stalls = Stalls::new(2);
+        stalls.on_host(at(4)..at(15));
+        stalls.on_node(0, at(0)..at(4), Duration::from_secs(3));
+        stalls.on_node(1, at(3)..at(15), Duration::from_secs(3));
+        assert_eq!([0, 1].map(|node| stalls.of_node(node, &(at(0)..at(10))).as_secs()), [9, 6]);
+    }
 
     #[test]
     fn a_stall_lingers_for_twice_its_length_and_short_stalls_do_not_add_up() {
