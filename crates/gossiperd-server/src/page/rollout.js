@@ -2,8 +2,10 @@
 
 /* global ROWS, api, count, el, shortened */
 
-/** The node reads the whole topic for an answer. The page spends at most one part in this many of its time on that. */
+/** The node reads the whole topic for an answer. The page spends about one part in this many of its time on that. */
 const ROLLOUT_FACTOR = 20;
+/** An answer can also be slow because a machine has stalled. So the pause after it ends within this many milliseconds. */
+const ROLLOUT_PAUSE_MAX = 30000;
 /** The revision of an empty folder. */
 const NO_FILES = "af1349b9f5f9a1a6a0404dea";
 
@@ -26,7 +28,7 @@ export async function refreshRollout(known) {
   // A machine that has left may have the name of a running one.
   const machines = (known.overview?.stages ?? []).flatMap((it) => it.machines).filter((it) => it.state !== "left");
   known.machines = new Map(machines.map((it) => [it.name, it]));
-  known.nextOverview = start + (performance.now() - start) * ROLLOUT_FACTOR;
+  known.nextOverview = start + Math.min(ROLLOUT_PAUSE_MAX, (performance.now() - start) * ROLLOUT_FACTOR);
 }
 
 /** The topic's revision, what holds it, the stages without agents, mistakes in the flags, and the commands that help. */

@@ -40,6 +40,18 @@ fn an_agent_that_still_has_a_removed_file_lags() {
     let mut agent = Agent::new(&cluster, "web", &[&node], &["--dead-after=1h"]);
     let Some(mut page) = open(&cluster, &node) else { return };
     page.wait_for("#agent-list [data-key=web]:has(.up)", "has applied the values above");
+    // One overview seems to take a minute, as if a machine had stalled.
+    page.eval(
+        "const [ask, now] = [fetch, performance.now.bind(performance)];
+        new Promise((resolve) => window.fetch = async (url, options) => {
+            const answer = await ask(url, options);
+            if (url.pathname.endsWith('/rollout')) {
+                [window.fetch, performance.now] = [ask, () => now() + 60000];
+                resolve();
+            }
+            return answer;
+        })",
+    );
     agent.kill();
     node.api.expect(200, "DELETE /v1/topics/t/keys/old", "");
     page.wait_for("#agent-list [data-key=web]", "lagging: it hasn't applied the change of old");
