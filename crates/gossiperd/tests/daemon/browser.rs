@@ -51,6 +51,10 @@ impl Browser {
         let mut target = browser.call("Target.createTarget", json!({ "url": "about:blank" }));
         target["flatten"] = true.into();
         browser.session = Some(browser.call("Target.attachToTarget", target)["sessionId"].take());
+        // The dashboard gives up on a request after some seconds, which a frozen machine can exceed.
+        let patient = json!({ "source": "AbortSignal.timeout = () => undefined" });
+        browser.call("Page.enable", json!({}));
+        browser.call("Page.addScriptToEvaluateOnNewDocument", patient);
         browser.go(url);
         Some(browser)
     }

@@ -3,6 +3,8 @@
 mod agents;
 mod values;
 
+use serde_json::json;
+
 use crate::browser::Browser;
 use crate::support::{Cluster, Node, TOKEN, wait_until};
 
@@ -22,9 +24,6 @@ fn the_page_follows_a_message_past_a_killed_root() {
     nodes[0].kill();
     page.wait_for("#cluster-tree .discs.down", "");
     page.wait_for("#about", "b has taken over from a");
-    page.wait_for("#changes", "b took over from a");
-    let log = page.eval("changes.textContent").to_string();
-    assert!(log.split("took over").next().unwrap().contains("a went down"), "{log}");
     page.submit("#publish-payload", "second");
     page.wait_for("#story", "c published “second” in greetings. It reached b by");
     page.wait_for("#story", "a is down");
@@ -46,6 +45,35 @@ fn the_page_follows_a_message_past_a_killed_root() {
     nodes[1].api.publish("greetings", "third");
     page.wait_for("#messages", "third");
     wait_until("the notice is gone", || page.eval("offline.textContent") == "");
+}
+
+/// On a busy machine, real members can take over early, or go down together. So this test dictates what the page hears.
+#[test]
+fn the_log_names_a_takeover_after_its_cause() {
+    let cluster = Cluster::new();
+    let node = cluster.node("c", &[]);
+    let Some(mut page) = open(&cluster, &node) else { return };
+    page.wait_for("#headline", "c is the only node");
+    page.eval(
+        "const ask = fetch;
+        window.fetch = async (url, options) =>
+            window.answer && url.pathname.endsWith('/cluster') ? Response.json(answer) : ask(url, options)",
+    );
+    for (state_of_a, root, part, text) in [
+        ("up", "a", "#changes", "a and b joined"),
+        ("silent", "b", "#headline", "a doesn't answer"),
+        ("down", "b", "#changes", "b took over from a"),
+    ] {
+        let members = json!([
+            { "name": "a", "state": state_of_a },
+            { "name": "b", "state": "up", "uplink": (root != "b").then_some(root) },
+            { "name": "c", "state": "up", "uplink": root },
+        ]);
+        page.eval(&format!("window.answer = {}", json!({ "me": "c", "members": members })));
+        page.wait_for(part, text);
+    }
+    let log = page.eval("changes.textContent").to_string();
+    assert!(log.split("took over").next().unwrap().contains("a went down"), "{log}");
 }
 
 #[test]
