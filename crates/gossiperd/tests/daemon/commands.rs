@@ -20,7 +20,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::support::{
-    Api, Cluster, GOSSIPERD, error_of, free_address, run, start, stdout, wait_until,
+    Api, Cluster, GOSSIPERD, error_of, free_address, free_addresses, run, start, stdout, wait_until,
 };
 
 #[test]
@@ -125,10 +125,10 @@ fn an_error_says_what_to_do() {
 
 #[test]
 fn dev_runs_a_cluster_to_try() {
-    // The ports after a free one are probably free, too.
+    // Another test can take one of the ports first.
     let (_process, lines, first) = (0..20)
         .find_map(|_| {
-            let (process, mut lines) = start(&["dev", "--http", &free_address()]);
+            let (process, mut lines) = start(&["dev", "--http", &free_addresses(3)]);
             lines.next().map(|first| (process, lines, first))
         })
         .expect("three free ports");
@@ -148,7 +148,7 @@ fn dev_ends_at_the_first_signal_whenever_it_comes() {
         let is_tried = (0..20).any(|_| {
             let cluster = Cluster::new();
             let data = cluster.path("data");
-            let dev = ["dev", "--nodes", "20", "--data", &data, "--http", &free_address()];
+            let dev = ["dev", "--nodes", "20", "--data", &data, "--http", &free_addresses(20)];
             let (mut process, _lines) = start(&dev);
             let process = &mut process.0;
             let mut has_ended = false;
@@ -156,7 +156,7 @@ fn dev_ends_at_the_first_signal_whenever_it_comes() {
                 has_ended = process.try_wait().unwrap().is_some();
                 has_ended || fs::exists(format!("{data}/{moment}")).unwrap()
             });
-            // One of the ports after the free one can be in use.
+            // Another test can take one of the ports first.
             if !has_ended {
                 kill_process(Pid::from_child(process), signal).unwrap();
                 wait_until("all nodes have ended", || process.try_wait().unwrap().is_some());

@@ -1,6 +1,7 @@
 //! Nodes as processes, and a client for their HTTP API.
 
 use std::fs::{self, File};
+use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -34,6 +35,18 @@ pub(crate) fn wait_until(what: &str, mut is_true: impl FnMut() -> bool) {
 /// A port of this machine that nothing uses.
 pub(crate) fn free_address() -> String {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+}
+
+/// The first of so many ports in a row that nothing uses.
+///
+/// They lie below the ports that the system picks by itself. Among those, a busy machine has no long run of free ones,
+/// because each closed connection keeps its port for a minute.
+pub(crate) fn free_addresses(count: u16) -> String {
+    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
+    let mut firsts =
+        (0..1_000).map(|at| 20_000 + (RandomState::new().hash_one(at) % 10_000) as u16);
+    let first = firsts.find(|&first| (first..first + count).all(is_free));
+    format!("127.0.0.1:{}", first.expect("some ports are free"))
 }
 
 /// The files that the nodes of a test share. They are removed at the end.
