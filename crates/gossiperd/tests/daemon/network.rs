@@ -17,7 +17,7 @@ use std::process::{self, Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::json;
@@ -142,26 +142,47 @@ struct Clients {
 struct Received {
     /// By publisher.
     numbers: BTreeMap<String, BTreeSet<u64>>,
-    /// The last number of each publisher.
-    last: BTreeMap<String, u64>,
+    /// The highest number of each publisher before which the node may have stopped waiting for missing messages.
+    given_up: BTreeMap<String, u64>,
+    is_truncated: bool,
     /// Repeats, disorder, and unexpected events.
     faults: Vec<String>,
 }
 
+/// A node waits this long for a missing message. It then delivers `truncated` and the later messages, and the missing
+/// message whenever that arrives. On a starved machine, a test's short faults can last that long.
+const GIVES_UP_AFTER: Duration = Duration::from_secs(60);
+
 impl Received {
-    fn take(&mut self, event: &Event) {
+    fn take(&mut self, event: &Event, now: SystemTime) {
+        if event.kind == "truncated" {
+            self.is_truncated = true;
+            return;
+        }
         let Some(publisher) = event.data["publisher"].as_str() else {
             self.faults.push(format!("{event:?}"));
             return;
         };
         let number = event.payload().trim_end().parse().unwrap();
-        let previous = self.last.insert(publisher.into(), number);
-        if previous.is_some_and(|previous| previous >= number) {
-            self.faults.push(format!("{publisher}: {number} came after {previous:?}"));
+        let numbers = self.numbers.entry(publisher.into()).or_default();
+        let may_be_late = self.given_up.get(publisher).is_some_and(|&later| number < later);
+        if let Some(highest) = numbers.last().filter(|&&highest| highest > number && !may_be_late) {
+            self.faults.push(format!("{publisher}: {number} came after {highest}"));
         }
-        if !self.numbers.entry(publisher.into()).or_default().insert(number) {
+        if !numbers.insert(number) {
             self.faults.push(format!("{publisher}: {number} came twice"));
         }
+        let published = UNIX_EPOCH + Duration::from_millis(event.data["time_ms"].as_u64().unwrap());
+        if self.is_truncated && published + GIVES_UP_AFTER <= now {
+            let given_up = self.given_up.entry(publisher.into()).or_default();
+            *given_up = number.max(*given_up);
+        }
+    }
+
+    fn faults(&self) -> Vec<&str> {
+        let is_early = self.is_truncated && self.given_up.is_empty();
+        let early = is_early.then_some("truncated came before any message had waited for a minute");
+        self.faults.iter().map(String::as_str).chain(early).collect()
     }
 }
 
@@ -202,7 +223,7 @@ impl Clients {
         let mut last = None;
         while !self.is_over.load(Ordering::Relaxed) {
             for event in self.api.events("load", last.as_deref()).into_iter().flatten() {
-                self.received.lock().unwrap().take(&event);
+                self.received.lock().unwrap().take(&event, SystemTime::now());
                 last = Some(event.id);
             }
             thread::sleep(Duration::from_millis(100));
@@ -241,7 +262,8 @@ impl Load {
                 clients.received.lock().unwrap().numbers == expected
             };
             wait_until("all subscribers have the same", is_equal);
-            let faults = &clients.received.lock().unwrap().faults;
+            let received = clients.received.lock().unwrap();
+            let faults = received.faults();
             assert!(faults.is_empty(), "the subscriber of {}: {faults:?}", clients.name);
             assert!(!clients.acknowledged.lock().unwrap().is_empty());
         }
@@ -266,15 +288,19 @@ fn in_own_thread(test: impl FnOnce() + Send + 'static) {
 
 #[test]
 fn the_clients_notice_repeats_and_disorder() {
-    let faults = |numbers: &[u64]| {
+    // The number 0 stands for `truncated`.
+    let faults = |age: Duration, numbers: &[u64]| {
         let mut received = Received::default();
-        for number in numbers {
-            let data = json!({ "publisher": "n1", "payload": number.to_string() });
-            received.take(&Event { kind: String::new(), id: String::new(), data });
+        for &number in numbers {
+            let data = json!({ "publisher": "n1", "payload": number.to_string(), "time_ms": 0 });
+            let kind = if number == 0 { "truncated" } else { "" }.into();
+            received.take(&Event { kind, id: String::new(), data }, UNIX_EPOCH + age);
         }
-        received.faults.len()
+        received.faults().len()
     };
-    assert_eq!([&[1, 2, 4][..], &[1, 3, 2], &[1, 1]].map(faults), [0, 1, 2]);
+    let cases = [&[1, 2, 4][..], &[1, 3, 2], &[1, 1], &[1, 0, 3, 2], &[1, 0, 3, 2, 2]];
+    assert_eq!(cases.map(|numbers| faults(GIVES_UP_AFTER / 2, numbers)), [0, 1, 1, 2, 4]);
+    assert_eq!(cases.map(|numbers| faults(GIVES_UP_AFTER, numbers)), [0, 1, 1, 0, 1]);
 }
 
 #[test]
