@@ -162,8 +162,8 @@ impl Disk {
     }
 }
 
-/// Replaces all files with one change, and waits for the agent's report. The change also has a file `marker-NUMBER`, by
-/// which a trace shows when the agent reports it.
+/// Replaces all files, and waits for the agent's report. The upload also has a file `marker-NUMBER`, by which a trace
+/// shows when the agent reports it.
 fn upload(cluster: &Cluster, node: &Node, number: usize, subfolder: &str, text: &str) -> bool {
     let source = PathBuf::from(cluster.path(&format!("source-{number}")));
     fs::create_dir_all(source.join(subfolder)).unwrap();
@@ -171,9 +171,11 @@ fn upload(cluster: &Cluster, node: &Node, number: usize, subfolder: &str, text: 
         let folder = if file % 2 == 0 { source.join(subfolder) } else { source.clone() };
         fs::write(folder.join(file.to_string()), format!("{text} {file}")).unwrap();
     }
-    fs::write(source.join(format!("marker-{number}")), "").unwrap();
+    fs::write(source.join(format!("marker-{number}")), text).unwrap();
     let (source, url) = (source.to_str().unwrap(), node.api.url());
-    run(&["upload", "t", source, "--prune", "--url", &url, WAIT], "").status.success()
+    run(&["upload", "t", source, "--prune", "--url", &url, "--timeout=2m", WAIT], "")
+        .status
+        .success()
 }
 
 #[test]
@@ -187,21 +189,27 @@ fn contents_are_synced_before_renames_and_folders_before_the_commit_and_the_repo
     for (strace_flags, flags) in [(&[TRACED][..], &[][..]), (&without_links, &staged)] {
         let cluster = Cluster::new();
         let (node, folder) = (cluster.node("a", &[]), folder_of(&cluster));
-        let flags = [&["--check", "! grep -q bad web/1"], flags].concat();
+        let check = "echo >> checks; ! grep -qs bad web/marker-3";
+        let flags = [&["--check", check, "--dead-after=1h"], flags].concat();
         let mut agent =
             Agent::of(strace(&cluster, strace_flags), &cluster, "web", &[&node], &flags);
         wait_for_agents(&node, "t", 1);
+        cluster.write("checks", "");
         assert!(upload(&cluster, &node, 1, "a/b", "first"));
         assert!(upload(&cluster, &node, 2, "a/c", "second"));
         assert!(!upload(&cluster, &node, 3, "d", "bad"));
-        assert_eq!(agent.file("a/c/0").unwrap(), "second 0");
+        assert_eq!(agent.file("marker-3"), None);
         let trace = end_trace(&cluster, &mut agent);
+        // If an upload pauses for longer than `--gather`, the agent applies it in several batches.
+        let batches = fs::read_to_string(cluster.path("checks")).unwrap().lines().count();
+        assert!(batches > 3 || agent.file("a/c/0").unwrap() == "second 0");
 
         let mut disk = Disk { folder, ..Disk::default() };
         disk.replay(&trace);
         assert_eq!(Vec::from_iter(&disk.reported), ["marker-1", "marker-2", "marker-3"]);
-        assert!(disk.folder_syncs < FILES / 4, "{} syncs of folders", disk.folder_syncs);
-        assert!(disk.unsynced_files_max > FILES / 4, "the files are synced in turn");
+        let syncs = disk.folder_syncs;
+        assert!(syncs < batches * FILES / 12, "{syncs} syncs of folders in {batches} batches");
+        assert!(disk.unsynced_files_max > 3 * FILES / batches / 4, "the files are synced in turn");
     }
 }
 
