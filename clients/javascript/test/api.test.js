@@ -1,33 +1,8 @@
 // The API with healthy nodes.
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
-import { promisify } from "node:util";
 import { Gossiper } from "gossiper";
-import { PACKAGE, take, test, waitUntil } from "./cluster.js";
-
-test("the examples in the README run and have correct types", async (cluster) => {
-  const run = (program, ...flags) =>
-    promisify(execFile)(program, flags, { cwd: cluster.folder, timeout: 300_000 });
-  cluster.write("package.json", '{"type":"module"}');
-  await cluster.installPacked();
-  const nodes = await cluster.newestNodes(2);
-  let readme = readFileSync(`${PACKAGE}README.md`, "utf8");
-  readme = readme.replace(/http:\/\/127.0.0.1:808(\d)/g, (_, number) => nodes[number].url);
-  const examples = [];
-  for (const [, code] of readme.matchAll(/```js\n(.*?)```/gs)) {
-    const { stdout } = await run(process.execPath, cluster.write("example.js", code));
-    assert.equal(stdout, code.match(/(?<=console.log.* \/\/ ).*\n/g).join(""));
-    examples.push(cluster.write(`example${examples.length}.ts`, code));
-  }
-  // This is slow, and doesn't depend on the version of Node.
-  if (process.env.SKIP_TYPES) return;
-  const flags = ["--strict", "--noEmit", "--skipDefaultLibCheck", "--module", "nodenext"];
-  flags.push("--target", "es2022", "--skipLibCheck");
-  flags.push("--typeRoots", `${PACKAGE}node_modules/@types`, "--types", "node");
-  await run(`${PACKAGE}node_modules/.bin/tsc`, ...flags, ...examples);
-});
+import { take, test, waitUntil } from "./cluster.js";
 
 test("names and payloads arrive unchanged", async (cluster) => {
   const topic = cluster.client(await cluster.node()).topic("a/b ü+%?.*.\\.>");

@@ -1,10 +1,10 @@
 // Real nodes and proxies, on free ports of the loopback interface.
 
 import assert from "node:assert/strict";
-import { execFile, execFileSync, spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import http, { createServer, request } from "node:http";
 import https from "node:https";
 import net from "node:net";
@@ -12,7 +12,6 @@ import { tmpdir } from "node:os";
 import { test as nodeTest } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { promisify } from "node:util";
 import { Gossiper } from "gossiper";
 
 export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
@@ -116,18 +115,6 @@ class Cluster {
   write(name, text) {
     writeFileSync(`${this.folder}/${name}`, text, { mode: 0o600 });
     return `${this.folder}/${name}`;
-  }
-
-  /** Installs the client as an archive. Packing generates files, so this packs a copy. */
-  async installPacked() {
-    const npm = (...words) => promisify(execFile)("npm", words, { cwd: this.folder });
-    const copy = mkdtempSync(`${tmpdir()}/gossiper-`);
-    this.cleanups.push(() => rmSync(copy, { recursive: true }));
-    const filter = (path) => !path.endsWith("node_modules");
-    cpSync(PACKAGE, copy, { recursive: true, dereference: true, filter });
-    symlinkSync(`${PACKAGE}node_modules`, `${copy}/node_modules`);
-    const archive = (await npm("pack", "--silent", copy)).stdout.trim();
-    await npm("install", "--offline", "--no-audit", `./${archive}`);
   }
 
   /** Without `--join`, the node is cut off from all others. */

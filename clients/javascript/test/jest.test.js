@@ -2,9 +2,10 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readFileSync, symlinkSync } from "node:fs";
 import { promisify } from "node:util";
 import { PACKAGE, test } from "./cluster.js";
+import { projectWithPackedClient } from "./packed.js";
 
 // TLS, credentials, and the cache file load Node's modules only when they are used.
 const CLIENT_TEST = `
@@ -21,12 +22,14 @@ test("the client works in the sandbox", async () => {
 }, 300_000);
 `;
 
+const project = projectWithPackedClient({});
+
 test("Jest loads the packed client, and runs the recipe's unit test", async (cluster) => {
   const env = { ...process.env, NODE_URL: (await cluster.tlsNode()).url, TMPDIR: cluster.folder };
   const node = (...words) =>
     promisify(execFile)(process.execPath, words, { cwd: cluster.folder, env });
   cluster.write("package.json", "{}");
-  await cluster.installPacked();
+  symlinkSync(`${project}/node_modules`, `${cluster.folder}/node_modules`);
   const recipe = readFileSync(`${PACKAGE}../../docs/daemon/recipes/feature-flags.md`, "utf8");
   for (const [, name, code] of recipe.matchAll(/```js\n\/\/ (\S+)\n(.*?)```/gs))
     cluster.write(name, code);
