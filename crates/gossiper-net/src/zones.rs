@@ -9,7 +9,7 @@ use gossiper_core::NodeId;
 use gossiper_member::cluster::members::Members;
 use gossiper_member::format::packet::KeyState;
 use gossiper_member::format::record::AUDITS;
-use gossiper_member::node::{AUDITED_MAX, Input};
+use gossiper_member::node::{AUDITED_MAX, Input, Need};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
@@ -101,8 +101,10 @@ impl Gossiper {
         zones: usize,
         time: Duration,
     ) -> ZoneReach {
-        let state = |(topic, key): (&Topic, _)| self.0.log.key_state_after(id.0, &topic.name, key);
-        let key = key.map(|key| state(key).unwrap_or_else(KeyState::unattainable));
+        let key = key.map(|(topic, key)| {
+            let state = self.0.log.key_state_after(id.0, &topic.name, key);
+            state.unwrap_or_else(|| KeyState::unknown(&topic.name, key))
+        });
         let at = self.wait_for_holders(id, key, Goal::Any { count, zones }, time).await;
         self.0.links.with_members(|members| reach_of(members, &at))
     }
@@ -175,7 +177,8 @@ impl Gossiper {
         };
         // The node asks beyond its peers at once only if they are too few.
         let peers_suffice = zones == 0 || links.with_members(connected_zones) >= zones;
-        let asked = if peers_suffice { count } else { usize::MAX };
+        let members = if peers_suffice { count } else { usize::MAX };
+        let need = Need { members, zones, within: time };
         // Members up to 0.12 answer only for a message that they have, and retention can remove a replaced change before it has
         // reached anyone. So the node also asks about the key's newer changes.
         let newer = || {
@@ -185,7 +188,7 @@ impl Gossiper {
         };
         let (holders_in, mut holders) = mpsc::unbounded_channel();
         let ask = |id: MessageId, holders| {
-            let question = Input::Ask { id: id.0, key: key.clone(), count: asked, holders };
+            let question = Input::Ask { id: id.0, key: key.clone(), need, holders };
             // If the node has shut down, the channel closes.
             _ = self.command(Command::Input(question, None));
         };

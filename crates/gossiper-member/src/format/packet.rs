@@ -194,11 +194,23 @@ impl KeyState {
     /// The removal of a topic has this id in its rank, because it beats all values of its version.
     pub const LAST_ID: RumorId =
         RumorId { origin: NodeId(u64::MAX), incarnation: u64::MAX, sequence: u64::MAX };
+    /// No change has this rank.
+    const NO_RANK: (Version, RumorId) = (Version(u64::MAX), Self::LAST_ID);
 
     /// A state that no key has. A question with this state is only about the change itself.
     #[must_use]
     pub fn unattainable() -> Self {
-        Self { topic: "".into(), key: "".into(), rank: (Version(u64::MAX), Self::LAST_ID) }
+        Self::unknown("", "")
+    }
+
+    /// The same for a change of this key that the asking node has yet to apply. Once it has, it asks with the key's state.
+    #[must_use]
+    pub fn unknown(topic: &str, key: &str) -> Self {
+        Self { topic: topic.into(), key: key.into(), rank: Self::NO_RANK }
+    }
+
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.rank == Self::NO_RANK
     }
 
     /// The state after a message, if that message changes keys.

@@ -87,8 +87,8 @@ impl Node {
                 let question = self.audits.ask(cx, peer, &ids, topics, answer);
                 if peer == cx.me { self.on_packet(peer, question) } else { cx.send(peer, question) }
             }
-            Input::Ask { id, key, count, holders } => {
-                self.reach.ask(cx, &self.relay, (id, key), count, holders)
+            Input::Ask { id, key, need, holders } => {
+                self.reach.ask(cx, &self.relay, (id, key), need, holders)
             }
             Input::Find { id, found } => {
                 _ = found.send(cx.core.place_of(id).and_then(|place| cx.log.find(&[place]).pop()?));
@@ -132,6 +132,7 @@ impl Node {
         self.publish_due(self.cx.now.at);
         self.run_core(core::Input::Wakeup);
         self.relay.wake_up(&mut self.cx);
+        self.reach.wake_up(&mut self.cx, &self.relay);
         self.predecessors.wake_up(&mut self.cx);
         self.parting.wake_up(&mut self.cx);
         if self.cx.now.at - self.ticked >= TICK {
@@ -273,7 +274,7 @@ impl Node {
             Packet::Ask { query, id, key } => {
                 self.reach.on_query(cx, &self.relay, from, query, (id, key))
             }
-            Packet::Has { query } => self.reach.on_answer(from, query),
+            Packet::Has { query } => self.reach.on_answer(cx, from, query),
             Packet::Search { query, rumors } => {
                 if let Some(answer) = self.search.on_query(cx, from, query, &rumors) {
                     self.answer(from, answer);

@@ -126,8 +126,8 @@ pub enum Input {
         /// If the message changes a key: a state of that key that is at least as new. A member then answers only when it
         /// shows the change or that state.
         key: Option<KeyState>,
-        /// How many answers the application needs.
-        count: usize,
+        /// The answers that the application needs. For a renewal, further members may never be asked.
+        need: super::Need,
         /// Gets each member that has stored it.
         holders: mpsc::UnboundedSender<NodeId>,
     },

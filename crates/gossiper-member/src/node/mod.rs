@@ -73,6 +73,7 @@ mod values;
 pub use ask::audit::{AUDITED_MAX, Audited};
 pub use ask::catch_up::{Silent, Waiter};
 pub use ask::census::{Subscribers, Tallies};
+pub use ask::reach::Need;
 pub use ask::roll::{RollCall, RollStep, Standing};
 pub use ask::survey::Answer;
 pub use change::{Condition, Conflict, OneOf, OverQuota, Unmet};
@@ -230,6 +231,7 @@ impl Node {
         let due = [
             core,
             self.relay.next_wakeup(),
+            self.reach.next_wakeup(),
             self.changes.next_wakeup(),
             self.values.next_wakeup(),
             self.predecessors.next_wakeup(),

@@ -29,6 +29,7 @@ mod questions;
 mod reach;
 mod recall;
 mod removals;
+mod renewals;
 mod search;
 mod shortcuts;
 mod snapshots;

@@ -71,6 +71,8 @@ pub struct State {
     pub steps_left: u32,
     /// Whether syncs of files succeed without doing anything.
     pub ignores_syncs: bool,
+    /// How often a file was synced.
+    pub syncs: u64,
 }
 
 impl State {
@@ -99,6 +101,7 @@ impl Faulty {
             unreadable: BTreeMap::new(),
             steps_left: u32::MAX,
             ignores_syncs: false,
+            syncs: 0,
         })))
     }
 
@@ -253,6 +256,7 @@ impl Disk for Faulty {
 
     fn sync(&mut self, file: u32) -> io::Result<()> {
         let mut state = self.step()?;
+        state.syncs += 1;
         if state.ignores_syncs {
             return Ok(());
         }

@@ -10,7 +10,7 @@ use gossiper_core::{Frame, NodeId, Payload, Rumor, RumorId};
 use gossiper_member::log::write::commit::{self, BACKLOG_BYTES, Backlog};
 use gossiper_member::model::retention::Retentions;
 use gossiper_member::node::past::Past;
-use gossiper_member::node::{Input, Limits, Node};
+use gossiper_member::node::{Input, Limits, Need, Node};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::mpsc::{Sender, UnboundedSender, channel, unbounded_channel};
 use tokio::sync::{Semaphore, oneshot};
@@ -173,7 +173,10 @@ async fn a_node_takes_in_no_more_messages_until_a_slow_disk_has_caught_up() {
     let id = |sequence| RumorId { origin: NodeId(2), incarnation: 1, sequence };
     let (holders, mut handled) = unbounded_channel();
     commands
-        .send(Command::Input(Input::Ask { key: None, count: 1, id: id(1_000), holders }, None))
+        .send(Command::Input(
+            Input::Ask { key: None, need: Need::members(1), id: id(1_000), holders },
+            None,
+        ))
         .unwrap();
     let (answer, has_asked) = oneshot::channel();
     commands.send(Command::Inspect(answer)).unwrap();

@@ -433,7 +433,12 @@ impl Process {
         if let Some(id) = id.filter(|_| call.asks) {
             let (holders, answers) = mpsc::unbounded_channel();
             self.questions.push(Question { number, answers, holders: BTreeSet::new() });
-            self.pass(node::Input::Ask { id, key: None, count: usize::MAX, holders });
+            self.pass(node::Input::Ask {
+                id,
+                key: None,
+                need: node::Need::members(usize::MAX),
+                holders,
+            });
         }
     }
 

@@ -128,6 +128,13 @@ impl Log {
         Some(KeyState { topic: topic.into(), key: key.into(), rank })
     }
 
+    /// Whether a message decides its key, and only repeats the payload and the TTL of the value before it.
+    pub(crate) fn is_renewal(&self, id: RumorId, topic: &str, key: &str) -> bool {
+        let index = self.lock();
+        let renewal = index.keys(topic).and_then(|keys| keys.renewal(key));
+        renewal.is_some_and(|position| index.messages.id(position) == Some(id))
+    }
+
     /// Whether a key is at least as new here, and the message that decides it is intact.
     pub(crate) fn has_applied(&self, state: &KeyState) -> bool {
         let applied = self.lock().applied(&state.topic, &state.key);
@@ -279,6 +286,6 @@ fn has_value(state: &Key, now: LogTime) -> bool {
     matches!(state, Key::Value(value) if value.ends().is_none_or(|ends| ends > now))
 }
 
-fn is_ahead(version: Version, time: WallTime) -> bool {
+pub(in crate::log) fn is_ahead(version: Version, time: WallTime) -> bool {
     version.0 > (time.0 + TOLERANCE_MS) as u64
 }

@@ -2,7 +2,7 @@
 //!
 //! A message from a peer is on its publisher's disk already. So readers here may see it as soon as the
 //! system has it, and it would survive the end of the process. It stays in memory until the next
-//! sync, because a failure means writing it again.
+//! sync, because a failure means writing it again. A change of a key is synced first, unless it is a [renewal](super::renewals).
 
 use std::collections::VecDeque;
 use std::{io, mem};
@@ -172,6 +172,10 @@ impl Writer {
         let synced = self.unsynced.written.drain(..).map(|(entry, place)| (entry.offset, place));
         let replaced = self.log.locate(synced);
         self.forget(replaced);
+        if self.unsynced.dropped.is_empty() {
+            let released = self.fallbacks.release();
+            self.forget(released);
+        }
     }
 
     fn write(&mut self, must_sync: bool) -> io::Result<()> {
@@ -183,7 +187,10 @@ impl Writer {
         }
         let mut entries = self.next_entries()?;
         let (mut places, mut result) = (Vec::new(), Ok(()));
-        let mut syncs = must_sync || self.unsynced.bytes >= GROUP_BYTES;
+        // A key must not go back to an earlier value after a power failure.
+        let mut syncs = must_sync
+            || self.unsynced.bytes >= GROUP_BYTES
+            || self.is_on_disk() && !self.defer_sync(&entries);
         if let Some(store) = &mut self.store {
             // A removal frees space, but only once it is stored, and the entries before it.
             store.lend_reserve(
@@ -195,8 +202,7 @@ impl Writer {
             });
             store.lend_reserve(false);
             self.unsynced.note_unwritten(self.staged.range(places.len()..), store);
-            // A key must not go back to an earlier value after a power failure.
-            syncs = syncs || result.is_err() || entries.iter().any(Entry::changes_keys);
+            syncs |= result.is_err();
             if let Err(error) = if syncs { store.sync() } else { store.flush() } {
                 self.unsynced.on_failure(store);
                 let lasted = places.partition_point(|&place| store.has_lasted(place));

@@ -71,7 +71,7 @@ impl Writer {
     ) -> io::Result<bool> {
         let Some(store) = &mut self.store else { return Ok(false) };
         let (needed, mut damaged) = (RefCell::new(BTreeMap::new()), Vec::new());
-        let (mut lost_blocks, mut is_stuck) = (Vec::new(), false);
+        let (mut lost_blocks, mut moved_fallbacks, mut is_stuck) = (Vec::new(), Vec::new(), false);
         let blocks = self.log.lock().attempts.stored_in(file);
         let is_needed = &mut |location, kind, head: &[u8]| {
             if kind == attempts::BLOCK {
@@ -79,7 +79,9 @@ impl Writer {
             }
             // Later versions may have other kinds. This one can't tell whether they are needed.
             let Some(Head { offset, .. }) = Head::decode(kind, head) else { return Keep::All };
-            let Some(form) = self.log.form_at(offset, location) else { return Keep::Nothing };
+            let Some(form) = self.log.form_at(offset, location) else {
+                return self.fallbacks.contains(location).into();
+            };
             needed.borrow_mut().insert(location, offset);
             let bare = if form == Form::Bare { bare_head(head) } else { None };
             bare.filter(|it| it.len() < location.content_len() as usize)
@@ -99,11 +101,16 @@ impl Writer {
                         lost_blocks.push(old);
                     }
                 }
-                // Nothing repairs an entry of an unknown kind.
+                // Nothing repairs an entry of an unknown kind, or of a removed message.
                 None => is_stuck |= new.is_none(),
             },
         };
-        let result = work(store, file, is_needed, moved);
+        let result = work(store, file, is_needed, &mut |old, new| {
+            moved_fallbacks
+                .extend(new.filter(|_| self.fallbacks.contains(old)).map(|new| (old, new)));
+            moved(old, new);
+        });
+        moved_fallbacks.into_iter().for_each(|(old, new)| self.fallbacks.on_moved(old, new));
         debug_assert!(
             store.has_file(file) || self.log.lock().attempts.stored_in(file).is_empty(),
             "a block of idempotency keys is in a segment that is gone"

@@ -29,6 +29,7 @@ mod notes;
 mod other_removals;
 pub mod previews;
 mod recovery;
+mod renewals;
 pub mod reorder;
 mod repair;
 mod space;
@@ -43,15 +44,16 @@ use missed::Outlook;
 /// | `recovery.rs`, `notes.rs` | open a folder, and keep what its entries don't say |
 /// | `other_removals.rs` | remember which messages may be gone for another reason than retention |
 /// | `reorder.rs`, `missed.rs` | decide when a message becomes visible |
-/// | `append.rs` | write entries, and show them to readers |
+/// | `append.rs`, `renewals.rs` | write entries, decide when to sync them, and show them to readers |
 /// | `space.rs`, `memory.rs`, `compaction.rs` | evict messages, and free the space of removed ones |
 /// | `repair.rs` | find damage, and store copies |
 ///
 /// # Invariants
 ///
 /// - Offsets and positions only rise, also across restarts. The staged positions are in rising order.
-/// - Readers see an entry only after it is written, and a change of a key only after it is synced. The one
+/// - Readers see an entry only after it is written, and a change of a key's value only after it is synced. The one
 ///   exception is in `space/full_volume.rs`, for a volume that hidden messages have filled.
+/// - While a renewal is unsynced, the disk keeps the entry that it has replaced.
 /// - A write that fails loses nothing: its entries stay, and the next commit tries again.
 /// - Before a segment is deleted, the notes have everything that only its entries said.
 /// - A message that is given up stays so after a restart. The notes say that only after they have its notice.
@@ -67,6 +69,9 @@ pub struct Writer {
     /// When it last logged an eviction for memory.
     warned_of_memory: Option<Instant>,
     unsynced: append::Unsynced,
+    fallbacks: renewals::Fallbacks,
+    /// See [`set_urgent_renewals`](Self::set_urgent_renewals).
+    are_renewals_urgent: bool,
     repairs: repair::Repairs,
     loss_notes: loss_notes::LossNotes,
     previews: previews::Previews,
@@ -123,6 +128,8 @@ impl Writer {
             volume: space::Volume::default(),
             warned_of_memory: None,
             unsynced: append::Unsynced::default(),
+            fallbacks: renewals::Fallbacks::default(),
+            are_renewals_urgent: false,
             repairs: repair::Repairs::default(),
             loss_notes: loss_notes::LossNotes::default(),
             previews: previews::Previews::default(),
@@ -231,7 +238,11 @@ impl Writer {
     /// These entries are no longer needed.
     fn forget(&mut self, locations: Vec<Location>) {
         if let Some(store) = &mut self.store {
-            locations.into_iter().for_each(|location| store.forget(location));
+            for location in locations {
+                if !self.fallbacks.withhold(location) {
+                    store.forget(location);
+                }
+            }
         }
     }
 

@@ -14,7 +14,7 @@ use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
 use crate::log::{Begin, Found};
 use crate::model::random::Random;
-use crate::node::Input;
+use crate::node::{Input, Need};
 
 const SECOND: Duration = Duration::from_secs(1);
 const TOPICS: [&str; 3] = ["a", "b", "c"];
@@ -82,7 +82,10 @@ fn assert_confirms_none(cluster: &mut Cluster, lost: Vec<RumorId>) {
     cluster.pass(0, Input::Audit { peer, ids, topics: Vec::new(), answer });
     let (holders, answers) = mpsc::unbounded_channel();
     for &id in &lost {
-        cluster.pass(0, Input::Ask { id, key: None, count: 2, holders: holders.clone() });
+        cluster.pass(
+            0,
+            Input::Ask { id, key: None, need: Need::members(2), holders: holders.clone() },
+        );
     }
     cluster.run_for(SECOND);
     let audited = audited.try_recv().unwrap();

@@ -12,7 +12,7 @@ use crate::format::packet::Packet;
 use crate::format::record::{Lifetime, Record, ShortLived};
 use crate::model::guard::Guard;
 use crate::model::retention::{Retention, Retentions};
-use crate::node::{Departure, HandOver, HandOverStep, Input};
+use crate::node::{Departure, HandOver, HandOverStep, Input, Need};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -108,7 +108,7 @@ fn a_node_confirms_nothing_while_it_is_leaving() {
     // A second attempt ends without ending the first.
     drop(depart(&mut cluster, 1));
     let (id, (holders, mut reached)) = (write(&mut cluster, 0).unwrap(), mpsc::unbounded_channel());
-    cluster.pass(0, Input::Ask { id, key: None, count: 2, holders });
+    cluster.pass(0, Input::Ask { id, key: None, need: Need::members(2), holders });
     cluster.run_for(2 * SECOND);
     assert_eq!(cluster.history(1, "t"), ["m"]);
     let number = cluster.number(1);

@@ -20,7 +20,7 @@ use crate::format::survey::{Question, Report, Via};
 use crate::model::random::{Random, hash};
 use crate::model::seeds::for_seeds;
 use crate::model::time::Now;
-use crate::node::{Answer, Input, Subscribers, Waiter};
+use crate::node::{Answer, Input, Need, Subscribers, Waiter};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -326,8 +326,10 @@ impl World {
         let age = if random.chance(2) { 0 } else { random.index(self.messages.len()) };
         let Message { id, ref payload, .. } = self.messages[self.messages.len() - 1 - age];
         let (holders, mut answers) = mpsc::unbounded_channel();
-        self.cluster
-            .pass(at, Input::Ask { id, key: None, count: 1 + random.index(self.size), holders });
+        self.cluster.pass(
+            at,
+            Input::Ask { id, key: None, need: Need::members(1 + random.index(self.size)), holders },
+        );
         let (reach, mut holders) = (self.reach(at), BTreeSet::new());
         let end = self.cluster.now.at + SECOND;
         let mut expected = None;

@@ -18,7 +18,7 @@ use crate::format::values::Exchange;
 use crate::model::numbers::Version;
 use crate::model::random::Random;
 use crate::model::retention::{Retention, Retentions};
-use crate::node::Input;
+use crate::node::{Input, Need};
 
 const SECOND: Duration = Duration::from_secs(1);
 const SIZE: usize = 3;
@@ -101,9 +101,9 @@ impl World {
         let (holders, answers) = mpsc::unbounded_channel();
         let key = change.and_then(|change| self.changes[change].key);
         let state = |key| self.cluster.hosts[at].log.key_state_after(id, TOPIC, key);
-        let key = key.map(|key| state(key).unwrap_or_else(KeyState::unattainable));
-        let is_prompt = key != Some(KeyState::unattainable());
-        self.cluster.pass(at, Input::Ask { id, key, count: SIZE, holders });
+        let key = key.map(|key| state(key).unwrap_or_else(|| KeyState::unknown(TOPIC, key)));
+        let is_prompt = !key.as_ref().is_some_and(KeyState::is_unknown);
+        self.cluster.pass(at, Input::Ask { id, key, need: Need::members(SIZE), holders });
         let (answered, due_since) = Default::default();
         self.waits.push(Wait { id, change, is_prompt, answers, answered, due_since });
     }
@@ -186,13 +186,38 @@ fn play(random: &mut Random) {
             world.run_for(SECOND);
         }
     }
-    // A retry that has found its first attempt hidden asks about that message alone, and a removal of the topic can take it.
-    let has_removal = world.changes.iter().any(|it| it.key.is_none());
-    let unanswered = world.waits.iter().find(|wait| wait.is_prompt || !has_removal);
-    assert_eq!(unanswered.map(|wait| wait.id), None, "a member never answers");
+    assert_eq!(world.waits.first().map(|wait| wait.id), None, "a member never answers");
 }
 
 #[test]
 fn a_member_answers_for_a_change_exactly_when_it_has_applied_that_change_or_a_newer_one() {
     for_cases(12, play);
+}
+
+#[test]
+fn a_member_answers_for_a_retry_whose_hidden_first_attempt_a_removal_has_taken() {
+    let cluster = Cluster::new(SIZE);
+    let mut world = World { cluster, changes: Vec::new(), waits: Vec::new(), keeps_replaced: true };
+    world.cluster.connect(0, 1);
+    world.run_for(3 * SECOND);
+    world.cluster.loses = Box::new(|packet| match packet {
+        Packet::Values(Exchange::Part(_)) => true,
+        Packet::Frame { records, .. } => records.iter().flatten().any(|it| it.topic() == "logs"),
+        _ => false,
+    });
+    world.cluster.post(0, "logs", "plain");
+    world.run_for(20 * STEP);
+    let id = world.write(0, Draft::value("a", None), "on");
+    let rank = world.cluster.hosts[0].log.newest_change(TOPIC, "a").unwrap();
+    world.changes.push(Change { key: Some("a"), rank, reads: vec![Some("on".into())] });
+    world.cluster.run_until(|cluster| cluster.hosts[1].node.cx.core.holds(id));
+    world.ask(1, id, Some(0));
+    assert!(!world.waits[0].is_prompt);
+
+    world.remove_topic(0);
+    world.cluster.loses = Box::new(|_| false);
+    world.run_for(5 * SECOND);
+    (0..2).for_each(|other| world.cluster.connect(2, other));
+    world.run_for(5 * SECOND);
+    assert!(world.waits.is_empty() && !world.cluster.hosts[2].node.cx.core.holds(id));
 }

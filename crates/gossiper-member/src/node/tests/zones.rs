@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use super::cluster::Cluster;
 use crate::format::packet::Packet;
-use crate::node::Input;
+use crate::node::{Input, Need};
 
 /// Each zone has this many nodes.
 const SIZE: usize = 4;
@@ -43,7 +43,7 @@ fn confirmations(mut cluster: Cluster) -> (usize, usize) {
     });
     let id = cluster.hosts[0].node.cx.core.rumor_id(0).expect("it has a name");
     let (holders, mut answers) = mpsc::unbounded_channel();
-    cluster.pass(0, Input::Ask { id, key: None, count: usize::MAX, holders });
+    cluster.pass(0, Input::Ask { id, key: None, need: Need::members(usize::MAX), holders });
     cluster.run_for(Duration::from_millis(500));
     let holders = BTreeSet::from_iter(iter::from_fn(|| answers.try_recv().ok()));
     (holders.len(), floods.take().into_values().max().unwrap_or(0))

@@ -1,10 +1,10 @@
-//! Tells the renewal of a TTL from a change, for watchers that want only changes.
+//! Tells the renewal of a TTL from a change, for watchers that want only changes, and to save syncs.
 
 use std::cell::Cell;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use super::Keys;
+use super::{Keys, Value};
 use crate::format::meaning::{Meaning, hash};
 use crate::format::record::Record;
 use crate::model::numbers::Position;
@@ -45,6 +45,18 @@ impl Keys {
 
     pub(crate) fn content(&self, key: &str) -> Option<Content> {
         self.cell(key)?.1.get()
+    }
+
+    /// The value of a key, if a write repeats its payload and its TTL. `write` reads a payload, so this calls it last.
+    pub(crate) fn renewed(&self, key: &str, write: impl FnOnce() -> Option<Held>) -> Option<Value> {
+        let is_repeated = self.content(key)?.hash == write()?.hash;
+        Some(self.values.get(key)?.1).filter(|_| is_repeated)
+    }
+
+    /// The position of a key's value, if that value is a renewal.
+    pub(crate) fn renewal(&self, key: &str) -> Option<Position> {
+        let (position, cell) = self.cell(key)?;
+        (cell.get()?.since < position).then_some(position)
     }
 
     /// Notes the content of the value at a position, if it decides its key. The key had the content `before` it.

@@ -31,6 +31,10 @@ impl<P> Confirmations<P> {
         Self(Vec::new())
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Adds new confirmations, and drops those that have waited too long.
     pub(super) fn add(&mut self, new: Vec<Confirmation<P>>, now: Instant) {
         let expired = self.0.partition_point(|&(since, _)| since + KEPT_FOR < now);
@@ -38,7 +42,7 @@ impl<P> Confirmations<P> {
         self.0.extend(new.into_iter().map(|confirmation| (now, confirmation)));
     }
 
-    /// Takes the packets that may leave. The writer must have written everything that it has staged.
+    /// Takes the packets that may leave. The writer must have written everything that it has staged, and synced all changes.
     pub(super) fn take_due(&mut self, writer: &Writer) -> Vec<(NodeId, P)> {
         let is_due = |(_, Confirmation { id, key, .. }): &mut (Instant, Confirmation<P>)| {
             !writer.is_hidden(*id) || writer.log().has_applied(key)

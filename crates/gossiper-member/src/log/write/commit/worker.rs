@@ -105,6 +105,8 @@ impl<P> Worker<P> {
         if published.iter().flatten().any(|&id| self.writer.is_hidden(id)) {
             self.writer.store_hidden();
         }
+        // A confirmation says that the change is on disk.
+        self.writer.set_urgent_renewals(!self.confirmations.is_empty());
         let result = self.write(must_sync, now).map_err(Arc::new);
         {
             let mut state = self.backlog.state();
