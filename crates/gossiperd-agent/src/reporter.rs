@@ -167,7 +167,8 @@ impl<'a> Reporter<'a> {
         if self.is_refused || !is_due {
             return Ok(Ok(()));
         }
-        let heartbeat = Heartbeat { folder: self.folder.clone(), ..status.heartbeat.clone() };
+        let next = status.heartbeat_after(self.sent_heartbeat.as_ref());
+        let heartbeat = Heartbeat { folder: self.folder.clone(), ..next.clone() };
         let (start, lifetime) = (Instant::now(), Some(self.args.dead_after));
         let write =
             Write { value: Some(serde_json::to_vec(&heartbeat)?), lifetime, ..self.heartbeat() };
@@ -175,7 +176,7 @@ impl<'a> Reporter<'a> {
         let denial = || format!("the token lacks `write {}`", self.heartbeats).into();
         match if is_denied { Err(denial()) } else { write.send(&self.node).await } {
             Ok(_) => {
-                self.sent_heartbeat = Some(status.heartbeat.clone());
+                self.sent_heartbeat = Some(next);
                 self.next_heartbeat = start + self.args.dead_after / BEATS;
             }
             Err(error) if is_denied || self.is_hopeless(&error) => {

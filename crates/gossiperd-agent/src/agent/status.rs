@@ -131,6 +131,16 @@ impl Status {
         rounded(&self.heartbeat) != rounded(sent) || time(&self.heartbeat) < time(sent)
     }
 
+    /// The heartbeat to write next. It repeats the `sent` one until the healthy time has grown by an eighth, because nodes
+    /// sync each change, but not each renewal.
+    pub(crate) fn heartbeat_after(&self, sent: Option<&Heartbeat>) -> Heartbeat {
+        let time = |heartbeat: &Heartbeat| heartbeat.runs.as_ref().map_or(0, |it| it.healthy_ms);
+        let is_current = |sent: &&Heartbeat| {
+            !self.differs_from(sent) && time(&self.heartbeat) - time(sent) <= time(sent) / 8
+        };
+        sent.filter(is_current).unwrap_or(&self.heartbeat).clone()
+    }
+
     /// The records of its rejections that the agent must store before it deregisters.
     pub(crate) fn departures(&self, agent: &str) -> Vec<Departure> {
         Departure::all_of(agent, &self.report.rollout)
@@ -207,6 +217,28 @@ impl Rollout {
             runs,
             good,
             undone: undone.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gossiperd_api::rollout::stage::Proof;
+
+    use super::*;
+
+    fn healthy_for(healthy_ms: u64) -> Heartbeat {
+        Heartbeat { runs: Some(Proof { healthy_ms, ..Proof::default() }), ..Heartbeat::default() }
+    }
+
+    #[test]
+    fn a_heartbeat_repeats_its_healthy_time_until_that_opens_a_gate_or_is_outdated() {
+        for (sent_ms, now_ms, next_ms) in
+            [(800, 900, 800), (800, 901, 901), (990, 1_000, 1_000), (800, 799, 799), (0, 1, 1)]
+        {
+            let soaks = [1_000].into();
+            let status = Status { heartbeat: healthy_for(now_ms), soaks, ..Status::default() };
+            assert_eq!(status.heartbeat_after(Some(&healthy_for(sent_ms))), healthy_for(next_ms));
         }
     }
 }
