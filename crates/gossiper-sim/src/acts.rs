@@ -4,7 +4,9 @@ use serde::{Deserialize, Serialize};
 
 /// How many keys there are. They are few, so that changes meet.
 pub(crate) const KEYS: usize = 4;
-/// How long a heartbeat lives.
+/// How many keys clients can [hold](Does::Hold).
+pub(crate) const HELD_KEYS: usize = 3;
+/// How long a heartbeat or a held key lives.
 pub(crate) const HEARTBEAT_MS: u64 = 5_000;
 /// How long a short-lived message lives.
 pub(crate) const CHAT_MS: u64 = 8_000;
@@ -58,6 +60,8 @@ pub enum Does {
     Sessions(usize, u64),
     /// It renews this many keys of its machine for five seconds.
     Heartbeats(usize),
+    /// It sets this held key to this value for five seconds, and waits for a second node. A repetition is a renewal.
+    Hold(usize, u32),
     /// It publishes this many messages of this size with new idempotency keys.
     Orders(usize, usize),
     /// It publishes short-lived messages: one in this topic, and others on new channels, this many in all.
@@ -92,7 +96,7 @@ impl Does {
 
     /// Whether it writes to one of the topics that a scenario can replace by a shared one.
     pub(crate) fn uses_own_topic(self) -> bool {
-        use Does::{Fill, Heartbeats, Orders, RemoveKeys, Request, Retry, Sessions};
+        use Does::{Fill, Heartbeats, Hold, Orders, RemoveKeys, Request, Retry, Sessions};
         self.change().is_some()
             || matches!(
                 self,
@@ -102,6 +106,7 @@ impl Does {
                     | Fill(..)
                     | Sessions(..)
                     | Heartbeats(_)
+                    | Hold(..)
                     | Orders(..)
             )
     }

@@ -41,10 +41,16 @@ impl Kind {
 impl Does {
     /// Whether it has a TTL, or removes a topic.
     pub(crate) fn ends_messages(self) -> bool {
-        use Does::{Chat, Heartbeats, RemoveKeys, RemoveTopic, Sessions, SetFor};
+        use Does::{Chat, Heartbeats, Hold, RemoveKeys, RemoveTopic, Sessions, SetFor};
         matches!(
             self,
-            SetFor(..) | Sessions(_, 1..) | Heartbeats(_) | Chat(..) | RemoveKeys | RemoveTopic(_)
+            SetFor(..)
+                | Sessions(_, 1..)
+                | Heartbeats(_)
+                | Hold(..)
+                | Chat(..)
+                | RemoveKeys
+                | RemoveTopic(_)
         )
     }
 }

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use serde_json::Value;
 
-use super::acts::{Does, KEYS, topic_of};
+use super::acts::{Does, HELD_KEYS, KEYS, topic_of};
 use super::scenario::{DAY_MS, SMALL_WRITE_MAX, Scenario, What};
 use gossiper_world::text::counted;
 
@@ -101,6 +101,7 @@ impl Scenario {
                 Does::Orders(_, bytes) => {
                     within("the size of a write", bytes, 16..=SMALL_WRITE_MAX)?;
                 }
+                Does::Hold(key, _) => within("a held key", key, 0..=HELD_KEYS - 1)?,
                 Does::Sessions(_, ms) => within("a lifetime", ms, 0..=60_000)?,
                 _ => {}
             }

@@ -120,6 +120,8 @@ pub enum Guarantee {
     Unchanged,
     /// A value whose TTL has ended pins no payload.
     Released,
+    /// A power failure may take a renewal, so a key's id and expiry may go back. Its value never does.
+    Renewed,
     /// Every write that a node with a disk has acknowledged is at every remaining node in the end.
     Lossless,
     /// Without incidents, a write reaches each node nearly as soon as the network allows.

@@ -240,6 +240,15 @@ fn a_sabotaged_machine_breaks_each_guarantee_for_workloads() {
 }
 
 #[test]
+fn a_power_failure_takes_renewals_but_a_value_only_with_sabotage() {
+    let hold = |beat: u32| (4_000 + 300 * u64::from(beat), 0, Does::Hold(0, beat / 10));
+    let mut scenario = with_workloads(&Vec::from_iter((0..30).map(hold)));
+    scenario.incidents[0].at_ms = 0;
+    assert!(play(&scenario).limits.0["renewal lost"] > 0);
+    assert_only_sabotage_breaks(&scenario, &[Guarantee::Renewed, Guarantee::Reached]);
+}
+
+#[test]
 fn a_sabotaged_machine_breaks_each_guarantee_for_values() {
     use Guarantee::*;
     let writes = with_workloads(&[

@@ -5,6 +5,7 @@ mod empty;
 mod links;
 mod loads;
 mod ordinary;
+mod renewals;
 mod shared;
 mod workloads;
 mod zones;
@@ -74,7 +75,7 @@ impl Scenario {
             Faults::Ordinary => scenario.made_ordinary(is_plain_mix),
             Faults::Exotic => scenario,
         };
-        if is_plain_mix { scenario.with_links() } else { scenario }
+        if is_plain_mix { scenario.with_links().with_renewals() } else { scenario }
     }
 
     /// Lets the clocks drift in most scenarios that last for days. NTP slews by up to 500 ppm.

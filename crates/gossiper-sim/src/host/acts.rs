@@ -31,6 +31,8 @@ pub(super) struct Acting {
     must_show: bool,
     /// Whether it removes its topic next, when its tombstones show.
     removes_topic: bool,
+    /// The held key that it writes. The node then asks for the write's reach.
+    pub(super) held_key: Option<usize>,
     answers: VecDeque<Answer>,
     ids: Vec<RumorId>,
     ending: Ending,
@@ -43,6 +45,7 @@ impl Acting {
             topic: topic.into(),
             must_show: false,
             removes_topic: false,
+            held_key: None,
             answers: VecDeque::new(),
             ids: Vec::new(),
             ending: Ending::Succeeded,
@@ -140,6 +143,7 @@ impl Process {
             Does::Fill(count, bytes) => self.fill(number, count, bytes),
             Does::Sessions(count, lifetime_ms) => self.open_sessions(number, count, lifetime_ms),
             Does::Heartbeats(count) => self.beat(number, count),
+            Does::Hold(key, value) => self.hold(number, key, value),
             Does::Orders(count, bytes) => self.order(number, count, bytes),
             Does::Chat(topic, count) => self.chat(number, topic, count),
             Does::Read(reader, _) => self.create_reader(number, reader),
@@ -277,7 +281,10 @@ impl Process {
             if is_open || !call.answers.is_empty() {
                 self.acting.push(call);
             } else {
-                let Acting { number, ids, ending, .. } = call;
+                let Acting { number, ids, ending, held_key, .. } = call;
+                if let Some((key, &id)) = held_key.zip(ids.last()) {
+                    self.ask_for_hold(key, id);
+                }
                 self.reports.push(Report::Acted { number, ids, ending });
             }
         }

@@ -12,6 +12,7 @@ mod machine;
 mod process;
 mod readers;
 mod reads;
+mod renewals;
 mod seeds;
 mod sockets;
 mod storage;
@@ -22,6 +23,7 @@ mod zones;
 use std::sync::Arc;
 
 use gossiper_core::RumorId;
+use gossiper_member::model::numbers::Version;
 use gossiper_member::node::Status;
 pub(crate) use gossiper_member::store::faulty::Faulty;
 
@@ -32,6 +34,7 @@ pub(crate) use self::bulk::{Filled, flip_a_bit};
 pub(crate) use self::machine::{Machine, Network, Snapshot};
 pub(crate) use self::process::Process;
 pub(crate) use self::reads::Write;
+pub(crate) use self::renewals::Held;
 use self::sockets::Datagram;
 pub(crate) use self::storage::{Item, Message, Position, has_synced, note_bytes};
 pub(crate) use self::watch::{Update, Visit, Watcher};
@@ -115,7 +118,8 @@ impl Setup {
             disk.fill();
         }
         disk.state().fails_one_in = if health.fails { 10 } else { 0 };
-        disk.state().ignores_syncs = self.breaks(Guarantee::Stored);
+        disk.state().ignores_syncs =
+            self.breaks(Guarantee::Stored) || self.breaks(Guarantee::Renewed);
     }
 }
 
@@ -192,6 +196,8 @@ pub(crate) enum Report {
     Removing { act: usize, stored: Vec<usize> },
     /// That removal names these messages as the last ones of their publishers.
     Cleared { act: usize, upto: Vec<RumorId> },
+    /// This member has answered for the write of a held key with this version.
+    Confirmed { key: usize, version: Version, holder: String },
     /// The node's status has changed. It has this many addresses to join.
     Status { status: Status, joins: usize },
     /// A hand-over has ended, and allows the node to leave or not.

@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::acts::Acting;
 use super::chat::TAIL_AGE;
 use super::hand_over::Leaving;
+use super::renewals::Confirming;
 use super::sockets::{Change, Datagram, Sockets};
 use super::storage::{Done, Storage, record};
 use super::wire::{Pace, Wire};
@@ -54,6 +55,7 @@ pub(crate) struct Process {
     pub(super) sockets: Sockets,
     pub(super) reports: Vec<Report>,
     pub(super) acting: Vec<Acting>,
+    pub(super) confirming: Vec<Confirming>,
     pub(super) leaving: Option<Leaving>,
     /// From the beginning of a hand-over until the node has left, or stays.
     pub(super) departure: Option<node::Departure>,
@@ -127,6 +129,7 @@ impl Process {
             sockets: Sockets::new(setup.seed),
             reports: Vec::new(),
             acting: Vec::new(),
+            confirming: Vec::new(),
             leaving: None,
             departure: None,
             seeds: Vec::new(),
@@ -416,6 +419,7 @@ impl Process {
             }
         }
         self.answer_acts();
+        self.confirm_holds();
         for Question { number, answers, holders } in &mut self.questions {
             while let Ok(holder) = answers.try_recv() {
                 if let Some(name) = self.links.members().name_of(holder)

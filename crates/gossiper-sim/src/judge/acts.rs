@@ -119,6 +119,7 @@ impl Judge<'_> {
             (Does::Remove(_), _) => "keys removed",
             (Does::Hammer(..), _) => "writes to hot keys",
             (Does::Heartbeats(_), _) => "heartbeats",
+            (Does::Hold(..), _) => "writes of held keys",
             (Does::RemoveKeys | Does::RemoveTopic(_), _) => "topics removed",
             (Does::Request(_), None) | (Does::Orders(..), _) => "requests",
             (Does::Request(_), Some(first)) if first.by == by => "requests repeated",

@@ -57,8 +57,12 @@ impl Judge<'_> {
 
     /// Whether a client has set a value with a TTL.
     pub(crate) fn has_ttls(&self) -> bool {
-        let has_ttl =
-            |does| matches!(does, Does::SetFor(..) | Does::Sessions(..) | Does::Heartbeats(_));
+        let has_ttl = |does| {
+            matches!(
+                does,
+                Does::SetFor(..) | Does::Sessions(..) | Does::Heartbeats(_) | Does::Hold(..)
+            )
+        };
         self.acts.iter().any(|act| has_ttl(act.does))
     }
 

@@ -27,7 +27,7 @@ impl Exotic {
             // Values, tombstones, and idempotency keys end too early.
             Self::ClockSetForward => &[
                 Current, Wins, Agreed, Follows, Informed, Idempotent, Remembered, Retried,
-                Unchanged,
+                Unchanged, Renewed,
             ],
             // The node can have two copies of a message.
             Self::Snapshot => &[Frugal],

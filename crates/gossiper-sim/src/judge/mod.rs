@@ -17,6 +17,7 @@ mod memory;
 mod notices;
 mod readers;
 mod reads;
+mod renewals;
 mod requests;
 mod restart;
 mod retention;

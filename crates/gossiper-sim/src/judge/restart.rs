@@ -109,7 +109,7 @@ impl Judge<'_> {
         self.acts.iter().any(|act| {
             let ttl_ms = match act.does {
                 Does::SetFor(_, ms) | Does::Sessions(_, ms) => ms,
-                Does::Heartbeats(_) => HEARTBEAT_MS,
+                Does::Heartbeats(_) | Does::Hold(..) => HEARTBEAT_MS,
                 _ => return false,
             };
             self.scenario.has_wrong_clock() || (act.at + ttl_ms).abs_diff(self.now) <= error

@@ -62,7 +62,10 @@ impl Judge<'_> {
             });
             if let Some(trip) = self.undisturbed(machine) {
                 let adds_keys = |does| {
-                    matches!(does, Does::Fill(..) | Does::Sessions(..) | Does::Heartbeats(_))
+                    matches!(
+                        does,
+                        Does::Fill(..) | Does::Sessions(..) | Does::Heartbeats(_) | Does::Hold(..)
+                    )
                 };
                 let transfer_ms = self.transfer_ms(self.bytes_of_acts(adds_keys));
                 let budget = VALUES_MS + 8 * trip + 2 * transfer_ms;

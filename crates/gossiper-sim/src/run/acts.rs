@@ -44,6 +44,11 @@ impl Run<'_> {
                 self.write(place, does);
                 self.write(place, Does::Set(key));
             }
+            Does::Hold(..) => {
+                // The previous renewal is as old as it gets.
+                self.running().into_iter().for_each(|other| self.compare_held(other));
+                self.write(place, does);
+            }
             _ => self.write(place, does),
         }
     }

@@ -72,6 +72,9 @@ impl Run<'_> {
                 let is_on_disk = || disk.is_none_or(|disk| has_synced(disk, number));
                 self.judge.on_reached(place, number, holder, is_on_disk);
             }
+            Report::Confirmed { key, version, holder } => {
+                self.on_confirmed(place_of(&holder), key, version);
+            }
             Report::Live { act, index } => {
                 self.tell(place, format_args!("the tail yields message {index} of act {act}"));
                 self.judge.on_live(place, act, index);

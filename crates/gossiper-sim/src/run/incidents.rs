@@ -27,6 +27,7 @@ impl Run<'_> {
             What::Restart => self.stop(place, false),
             What::Kill => self.kill(place),
             What::PowerLoss => {
+                self.compare_held(place);
                 self.kill(place);
                 self.sites[place].disk.lose_power();
                 self.judge.lose_unsynced(place);

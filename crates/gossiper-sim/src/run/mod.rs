@@ -7,6 +7,7 @@ mod ending;
 mod incidents;
 mod lossless;
 mod readers;
+mod renewals;
 mod restarts;
 mod seeds;
 mod sequels;
