@@ -285,12 +285,12 @@ class Nats(Link):
             raise RefusedError(body)
         return body
 
-    def create_bucket(self) -> None:
+    def create_bucket(self, **settings: int) -> None:
         bucket = {"name": "KV_t", "subjects": ["$KV.t.>"], "max_msgs_per_subject": 1}
         bucket |= {"allow_direct": True, "discard": "new", "storage": "file"}
         # Without a limit of its own, a stream of NATS 2.15 takes only 1,000 watchers.
         bucket["max_consumers"] = 1_000_000
-        self.request(b"$JS.API.STREAM.CREATE.KV_t", json.dumps(bucket).encode())
+        self.request(b"$JS.API.STREAM.CREATE.KV_t", json.dumps(bucket | settings).encode())
         self.answer()
 
     def put(self, key: bytes) -> None:
