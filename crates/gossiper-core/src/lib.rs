@@ -104,7 +104,7 @@
 //!
 //! Two more duties are optional, and bring a host close to its network's limit:
 //!
-//! - **Slow links.** Report long packets that are still arriving to [`Node::on_arriving`], and carry the
+//! - **Slow links.** Call [`Node::enable_notices`], report long packets that are still arriving to [`Node::on_arriving`], and carry the
 //!   [`Notice`]s. A large value then crosses a slow link once, and a slow member delays no other.
 //! - **Small values.** While the load is light, send the [`Node::copy_receivers`] a copy of each broadcast. It
 //!   then takes one hop instead of two.

@@ -106,6 +106,8 @@ struct Word {
 /// What a node knows of the bulk data that is on its way to it and to its peers.
 #[derive(Debug, Default)]
 pub(crate) struct Bulk {
+    /// Whether the host takes notices from the outbox.
+    has_notices: bool,
     words: BTreeMap<NodeId, Word>,
     /// What each peer has said that it awaits, until its next digest arrives.
     awaiting: BTreeMap<NodeId, Names>,
@@ -116,6 +118,12 @@ pub(crate) struct Bulk {
 }
 
 impl Node {
+    /// Says that the host carries [notices](Outbox::drain_notices). The first call of [`on_arriving`](Self::on_arriving) or
+    /// [`on_notice`](Self::on_notice) says so, too, but the large values before that call may come twice.
+    pub fn enable_notices(&mut self) {
+        self.bulk.has_notices = true;
+    }
+
     /// A packet from a peer is still arriving, and has grown since the last call.
     ///
     /// A host whose links can be slow calls this every [`PROGRESS_INTERVAL`] for such a packet, and carries
@@ -133,6 +141,7 @@ impl Node {
         packet: Unfinished,
         outbox: &mut Outbox,
     ) {
+        self.enable_notices();
         let arrived = packet.arrived;
         self.on_peer_input(now, from, outbox, |node| {
             node.on_coming(from);
@@ -155,6 +164,7 @@ impl Node {
     ///
     /// Like [`handle`](Self::handle).
     pub fn on_notice(&mut self, now: Instant, from: NodeId, notice: Notice, outbox: &mut Outbox) {
+        self.enable_notices();
         self.on_peer_input(now, from, outbox, |node| match notice {
             Notice::Arriving { arrived } => node.on_reported(from, arrived),
             Notice::UnderWay { pushed, repaired } => {
@@ -229,7 +239,7 @@ impl Node {
     /// that answer a digest.
     pub(crate) fn announce(&mut self, to: NodeId, bytes: usize, repaired: Vec<RumorId>) {
         let is_slow = self.links.get(&to).is_some_and(|link| link.is_slow(self.now, ADVANCES_FOR));
-        if bytes >= BULK_BYTES || is_slow {
+        if self.bulk.has_notices && (bytes >= BULK_BYTES || is_slow) {
             let pushed = self.pushed_to(to);
             if is_slow || !pushed.is_empty() || !repaired.is_empty() {
                 self.outbox.notify(to, Notice::UnderWay { pushed, repaired });

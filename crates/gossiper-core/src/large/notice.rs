@@ -7,7 +7,8 @@ use crate::{NodeId, RumorId};
 
 /// A hint from one node to another about large values on slow links.
 ///
-/// A node sends notices only if its host calls [`Node::on_arriving`](crate::Node::on_arriving) or
+/// A node sends notices only if its host calls [`Node::enable_notices`](crate::Node::enable_notices),
+/// [`Node::on_arriving`](crate::Node::on_arriving), or
 /// [`Node::on_notice`](crate::Node::on_notice). The host takes them from
 /// [`Outbox::drain_notices`](crate::Outbox::drain_notices), and sends them in order with the messages.
 /// A lost notice costs time or bytes, but never a value.

@@ -6,6 +6,7 @@ use gossiper_core::{Config, Input, NodeId, Notice, Payload, RumorId, Strategy};
 
 use crate::dialogue::{ARRIVING, Dialogue, Sent, id, keeping, push_kept, sequences, showing};
 use crate::progress::{BULK, MEGABYTE};
+use crate::support::bench::Bench;
 use crate::support::config;
 use crate::trees::{LARGE, SMALL};
 
@@ -167,6 +168,15 @@ fn a_frame_of_8_kib_names_its_large_values_and_the_next_ones_in_the_queue() {
     assert_eq!(named(20, LARGE - 1), []);
     assert_eq!(named(1, 8 << 10), [(1, under_way(&[1], &[]))]);
     assert_eq!(named(9, MEGABYTE), [(1, under_way(&[1, 2, 3, 4], &[]))]);
+}
+
+#[test]
+fn a_host_that_has_never_asked_for_notices_gets_none() {
+    let mut origin = Dialogue::new(Bench::on_computed_tree(0, 4, keeping()));
+    origin.add_kept(9, MEGABYTE);
+    origin.receive(1, showing([]));
+    origin.wait(5_000);
+    assert_eq!(origin.bench.take_notices(), []);
 }
 
 /// No later notice could overtake the frame.

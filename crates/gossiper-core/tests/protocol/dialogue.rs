@@ -56,6 +56,7 @@ impl Dialogue {
     /// A node of a star around node 0, one second after its start.
     pub(crate) fn in_star(me: u64, members: u64, config: Config) -> Self {
         let mut node = Self::new(Bench::on_computed_tree(me, members, config));
+        node.bench.node.enable_notices();
         node.wait(1_000);
         node
     }

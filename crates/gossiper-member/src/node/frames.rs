@@ -15,6 +15,8 @@ use crate::model::ranges::digests_of;
 
 /// The same request for history goes to a peer at most this often.
 const REPEATS_AFTER: Duration = Duration::from_millis(100);
+/// A write that has failed is tried again with the next batch. While messages of this node wait, that comes sooner than a tick.
+const RETRIES_AFTER: Duration = Duration::from_millis(200);
 
 /// Turns the core's frames into packets.
 ///
@@ -27,6 +29,8 @@ pub(super) struct Frames {
     first_fresh: usize,
     /// The last request for history on each connection.
     requests: BTreeMap<NodeId, Request>,
+    /// When the node last gave the disk a batch.
+    submitted: Instant,
 }
 
 struct Request {
@@ -38,7 +42,12 @@ struct Request {
 impl Frames {
     pub(super) fn new(cx: &Context) -> Self {
         let first_fresh = cx.core.payload_count();
-        Self { fresh: VecDeque::new(), first_fresh, requests: BTreeMap::new() }
+        Self {
+            fresh: VecDeque::new(),
+            first_fresh,
+            requests: BTreeMap::new(),
+            submitted: cx.now.at,
+        }
     }
 
     /// The core has delivered its next message.
@@ -48,10 +57,16 @@ impl Frames {
     }
 
     /// Makes the batch tell this node when its own messages are stored. After a failed write, the next batch does so.
-    pub(super) fn submit(cx: &mut Context) {
+    pub(super) fn submit(&mut self, cx: &mut Context) {
+        self.submitted = cx.now.at;
         if cx.core.has_staged() {
             cx.batch.packets.push((cx.me, Packet::Stored { end: cx.core.payload_count() }));
         }
+    }
+
+    /// When the next batch is due, because the node's own messages still wait for the disk.
+    pub(super) fn next_retry(&self, cx: &Context) -> Option<Instant> {
+        cx.core.has_staged().then_some(self.submitted + RETRIES_AFTER)
     }
 
     /// Drops the messages that the log has got.

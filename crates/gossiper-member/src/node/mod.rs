@@ -152,6 +152,7 @@ impl Node {
         let start = core::Instant::START;
         let mut core = core::Node::new(me, &[me], config, past.incarnation, random(), start);
         past.restore(&mut core, &log);
+        core.enable_notices();
         core.skip_places(limits.earlier_messages);
         log.skip_places(core.payload_count());
         log.limit_hidden(limits.hidden_messages, limits.hidden_bytes);
@@ -230,6 +231,7 @@ impl Node {
             self.cx.core.next_wakeup().map(|at| self.cx.started + (at - core::Instant::START));
         let due = [
             core,
+            self.frames.next_retry(&self.cx),
             self.relay.next_wakeup(),
             self.reach.next_wakeup(),
             self.changes.next_wakeup(),
@@ -257,6 +259,7 @@ impl Node {
     pub fn has_work(&self) -> bool {
         let Batch { tasks, notes, publishers, packets, confirmations, .. } = &self.cx.batch;
         tasks.len() + notes.len() + publishers.len() + packets.len() + confirmations.len() > 0
+            || self.frames.next_retry(&self.cx).is_some_and(|at| at <= self.cx.now.at)
     }
 
     /// How many bytes of messages wait for [`submit`](Self::submit).
@@ -269,7 +272,7 @@ impl Node {
     pub fn submit(&mut self, now: Instant) -> Batch<Packet> {
         self.predecessors.note(&mut self.cx);
         self.copies.submit(&mut self.cx);
-        Frames::submit(&mut self.cx);
+        self.frames.submit(&mut self.cx);
         let batch = self.committer.submit(mem::take(&mut self.cx.batch), now);
         self.frames.trim(&self.cx);
         batch

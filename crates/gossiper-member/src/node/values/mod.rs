@@ -11,7 +11,8 @@
 //! 3. **A batch takes effect as a whole,** and the node then covers what the peer did. A batch is the peer's
 //!    state at one moment, so it has each publisher's changes up to some point, or their replacements.
 //! 4. **A node that has just connected or woken up asks for no history until it has the values.** So the old values come
-//!    after the new ones, and lose. A node that falls behind later goes on asking, because that closes a small gap soonest.
+//!    after the new ones, and lose. A node that falls behind later goes on asking, because that closes a small gap soonest,
+//!    unless rule 6 makes the gap wait for the values.
 //! 5. **The own zone comes first,** for values and for history, as long as it has them ([`locality`]).
 //! 6. **A node gives up on messages only when it has the values of the peer that has forgotten them.** A lost message
 //!    may be a replaced change, and its publisher's later changes must not take effect before its replacement
@@ -72,7 +73,7 @@ const GAPS_MAX: usize = 1 << 16;
 /// Whether rule 4 applies to the history.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Turn {
-    /// The node lacks values that it has asked for, or is storing them.
+    /// The node lacks values that only a fetch can bring in time, or is storing them.
     Waits,
     /// The node has no peers, or awaits their offers.
     Unknown,
@@ -426,7 +427,8 @@ impl Values {
         let mut comparison = self.offers.comparison(now);
         comparison.is_behind |= is_storing;
         comparison.is_open |= is_amid_events || !self.history.is_complete();
-        let turn = if is_storing || self.offers.lacks_an_answer() {
+        let needs_baseline = comparison.is_behind && self.baselines.oldest().is_some();
+        let turn = if is_storing || needs_baseline || self.offers.lacks_an_answer() {
             Turn::Waits
         } else if comparison.is_open || cx.peers.connected().next().is_none() {
             Turn::Unknown
