@@ -151,6 +151,21 @@ fn a_slow_member_gets_a_burst_in_order_and_about_once() {
     assert_within_bounds(cases!(burst_for_a_slow_member: (Writes::Messages, 12, 250, 250_000)));
 }
 
+/// The peers have forgotten the replaced changes, so the slow member needs their values, which wait behind the large ones.
+#[test]
+fn a_member_that_stays_behind_on_values_for_minutes_reports_no_loss() {
+    let mut scenario = one_slow(4, 1_000);
+    let hot = (0..100).map(|turn| Act {
+        at_ms: 12_000 + 100 * turn,
+        machine: 2,
+        does: Does::Set(turn as usize % 4),
+    });
+    scenario.acts.extend(hot);
+    write(&mut scenario, Writes::Keys, &[1], &[100_000; 130], 700);
+    let Outcome { breaches, effects, .. } = play(&scenario);
+    assert_eq!((breaches, effects), (vec![], vec![]));
+}
+
 #[test]
 fn a_burst_of_hundreds_for_a_slow_member_does_not_delay_the_others() {
     assert_within_bounds(cases!(burst_beside_a_slow_member: (5, 300, 50_000)));
