@@ -246,13 +246,13 @@ impl Store {
         let len = self.new_len();
         if self.spare.len() >= SPARE_MAX || !(len / 2..=len).contains(&old_len) {
             self.disk.remove(file)?;
-            return self.disk.sync_folder();
+            return self.sync_folder();
         }
         let number = self.next;
         self.next += 1;
         self.purges.on_reused(file, number);
         let is_reused = self.disk.reuse(file, number, len)?;
-        let synced = self.disk.sync_folder();
+        let synced = self.sync_folder();
         if is_reused {
             // Nothing may be written to a file that could get its old number back.
             match synced {

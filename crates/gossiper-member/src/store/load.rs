@@ -69,7 +69,7 @@ impl Store {
             }
             if is_newest {
                 // After `kill -9`, some of it may be in memory only.
-                self.disk.sync(number)?;
+                self.sync_file(number)?;
             }
             self.sealed.insert(number, Sealed { end, len, live, count, ..Sealed::default() });
             self.previous = (number, end);

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map};
 use std::io::{self, IoSlice};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::{mem, thread};
 
 use bytes::Bytes;
@@ -124,6 +125,8 @@ pub struct Store {
     listing: Option<Listing>,
     /// How many bytes each [trimmed](Self::trim) entry no longer needs.
     trimmed: BTreeMap<Location, u32>,
+    /// See [`sync_count`](Self::sync_count).
+    sync_count: Arc<AtomicU64>,
 }
 
 impl Store {
@@ -156,6 +159,7 @@ impl Store {
             forgotten_max: None,
             listing: None,
             trimmed: BTreeMap::new(),
+            sync_count: Arc::default(),
         };
         store.load(entry)?;
         Ok(store)
@@ -164,6 +168,20 @@ impl Store {
     /// For readers of the entries.
     pub fn reader(&self) -> Arc<dyn Read + Send + Sync> {
         self.disk.reader()
+    }
+
+    /// Counts the syncs that the disk has completed. One call of the store can take many, and the count tells another
+    /// thread whether that call is slow or hangs.
+    pub fn sync_count(&self) -> Arc<AtomicU64> {
+        self.sync_count.clone()
+    }
+
+    fn sync_file(&mut self, file: u32) -> io::Result<()> {
+        self.disk.sync(file).inspect(|()| _ = self.sync_count.fetch_add(1, Ordering::Relaxed))
+    }
+
+    fn sync_folder(&mut self) -> io::Result<()> {
+        self.disk.sync_folder().inspect(|()| _ = self.sync_count.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Whether a backup has the same files. Then removing entries gives back no room.
@@ -343,7 +361,7 @@ impl Store {
         }
         self.next += 1;
         // Nothing may be written to a file that could vanish.
-        self.disk.sync_folder().inspect_err(|_| _ = self.disk.remove(number))?;
+        self.sync_folder().inspect_err(|_| _ = self.disk.remove(number))?;
         // Until now, housekeeping could have needed the others. They must all go, because files are
         // used in the order of their numbers.
         let too_short = mem::replace(&mut self.spare, VecDeque::from([(number, created)]));
@@ -492,7 +510,7 @@ impl Store {
         self.disk.write(number, end, &mut [IoSlice::new(&index)])?;
         let len = end + index.len() as u32;
         self.disk.cut(number, len)?;
-        self.disk.sync(number)?;
+        self.sync_file(number)?;
         self.add_sealed(number, Sealed { end, len, live, count, ..Sealed::default() });
         Ok(())
     }
@@ -508,8 +526,9 @@ impl Store {
             self.begin(TRAILER)?;
         }
         self.write()?;
-        if let Some(active) = self.active.as_mut().filter(|active| active.synced < active.end) {
-            self.disk.sync(active.number)?;
+        if let Some(active) = self.active.as_ref().filter(|active| active.synced < active.end) {
+            self.sync_file(active.number)?;
+            let active = self.active.as_mut().expect("a sync ends no segment");
             (active.synced, active.live_synced) = (active.end, active.live);
         }
         Ok(())

@@ -70,7 +70,7 @@ impl Store {
             if let Some(at) = self.spare.iter().position(|spare| spare.0 == file) {
                 self.disk.remove(file)?;
                 self.spare.remove(at);
-                self.disk.sync_folder()?;
+                self.sync_folder()?;
                 self.reserve(0)?;
             } else if self.is_active(file) {
                 self.end_early()?;

@@ -30,7 +30,7 @@ pub use worker::Worker;
 pub const BACKLOG_BYTES: usize = 64 << 20;
 /// About how many bytes are written together at most. Larger groups would only delay answers.
 pub const GROUP_BYTES: usize = 4 << 20;
-/// After this time, a disk that doesn't answer counts as failed.
+/// A disk that has work, and completes no sync for this long, counts as failed.
 const HANGS: Duration = Duration::from_secs(10);
 
 /// The reason why writes fail on a volume that another program has filled.
@@ -161,6 +161,8 @@ pub struct Backlog {
     state: Mutex<State>,
     packets_dropped: AtomicU64,
     evicted: AtomicU64,
+    /// See [`Store::sync_count`](crate::store::Store::sync_count).
+    sync_count: Arc<AtomicU64>,
     /// Is notified when the worker has carried out something.
     pub progress: Notify,
 }
@@ -169,11 +171,13 @@ pub struct Backlog {
 struct State {
     /// Why the last attempt to write has failed, or takes too long.
     failure: Option<Arc<io::Error>>,
-    /// When the oldest batch was submitted that is being written now.
+    /// When the worker began the group or the step of compaction that it is writing now.
     writing_since: Option<Instant>,
-    /// When the node last checked on the disk, and when it last did so after a freeze.
+    /// When the node last checked on the disk, and how many syncs the disk had completed by then.
     checked: Option<Instant>,
-    thawed: Option<Instant>,
+    sync_count: u64,
+    /// The time before this doesn't count as a hang, because the disk made progress, or the node was frozen.
+    excused_until: Option<Instant>,
     /// Those who wait for an answer, each with the number of the batch that has the message.
     publishers: VecDeque<(u64, RumorId, Publisher)>,
 }
@@ -187,6 +191,20 @@ impl State {
             _ => {}
         }
         self.failure = failure;
+    }
+
+    /// Checks on the disk, which has completed so many syncs by now.
+    fn hangs(&mut self, sync_count: u64, now: Instant) -> bool {
+        if self.checked.is_some_and(|checked| now > checked + HANGS / 2) {
+            // A running node checks at each tick. The time in which it was frozen says nothing about the disk.
+            self.excused_until = Some(now);
+        } else if sync_count != self.sync_count {
+            // The sync has ended between the last check and this one. The earlier time never delays the report of a hang.
+            self.excused_until = self.checked;
+        }
+        (self.checked, self.sync_count) = (self.checked.max(Some(now)), sync_count);
+        let Some(since) = self.writing_since else { return false };
+        now >= self.excused_until.map_or(since, |until| until.max(since)) + HANGS
     }
 
     /// Answers the publishers of all batches up to this number.
@@ -249,14 +267,7 @@ impl Backlog {
     /// Why messages can't be stored at the moment. The node must not accept any.
     pub fn failure(&self, now: Instant) -> Option<Arc<io::Error>> {
         let mut state = self.state();
-        // A running node checks at each tick. The time in which it was frozen says nothing about the disk.
-        if state.checked.is_some_and(|checked| now > checked + HANGS / 2) {
-            state.thawed = Some(now);
-        }
-        state.checked = state.checked.max(Some(now));
-        let thawed = state.thawed;
-        let hangs = |since: Instant| now >= thawed.map_or(since, |at| at.max(since)) + HANGS;
-        if state.writing_since.is_some_and(hangs) {
+        if state.hangs(self.sync_count.load(Ordering::Relaxed), now) {
             let error = io::Error::new(io::ErrorKind::TimedOut, "the disk doesn't answer");
             let failure = state.failure.clone().unwrap_or_else(|| Arc::new(error));
             state.set_failure(Some(failure.clone()));

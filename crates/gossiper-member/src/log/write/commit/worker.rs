@@ -11,6 +11,7 @@ use super::confirmations::Confirmations;
 use super::{Backlog, Batch, Committer, HANGS, Task};
 use crate::log::write::{Gone, Writer};
 use crate::model::time::Now;
+use crate::store::Store;
 
 /// How often the log syncs, removes what has expired, and gives up waiting for missing messages. An idle
 /// node has work for it once a second, so this is a little less.
@@ -50,7 +51,8 @@ impl<P> Worker<P> {
         forget: impl FnMut(Gone) + Send + 'static,
         now: Instant,
     ) -> (Committer, Self) {
-        let backlog = Arc::new(Backlog::default());
+        let sync_count = writer.store.as_ref().map(Store::sync_count).unwrap_or_default();
+        let backlog = Arc::new(Backlog { sync_count, ..Backlog::default() });
         let worker = Self {
             writer,
             send: Box::new(send),
@@ -79,13 +81,14 @@ impl<P> Worker<P> {
     /// Carries out batches together. Between groups, the host calls [`compact`](Self::compact).
     pub fn carry_out(&mut self, group: Vec<Batch<P>>, now: Now) {
         let last = group.last().map_or(0, |batch| batch.number);
-        self.backlog.state().writing_since = group.first().and_then(|batch| batch.since);
+        self.backlog.state().writing_since = Some(now.at);
         self.writer.log().sources().now = now;
         let has_failed = self.backlog.state().failure.is_some();
         let is_due = self.is_due(now.at);
         let must_sync = has_failed || is_due || group.iter().any(|batch| batch.must_sync);
-        if has_failed || now.at - self.ticked > HANGS {
-            // Meanwhile, the node hasn't listened to its peers.
+        let submitted = group.first().and_then(|batch| batch.since).unwrap_or(now.at);
+        if has_failed || now.at - self.ticked.min(submitted) > HANGS {
+            // Meanwhile, the node hasn't listened to its peers, or the missing messages wait in a later group.
             self.writer.carry_out(Task::Wait, now.at);
         }
         if is_due {

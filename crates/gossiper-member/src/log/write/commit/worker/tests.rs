@@ -15,6 +15,7 @@ use crate::store::Disk as _;
 use crate::store::faulty::Faulty;
 
 mod backlog;
+mod slow;
 mod volume;
 
 type Answer = oneshot::Receiver<Result<RumorId, Arc<io::Error>>>;
