@@ -4,20 +4,26 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::Writer;
+use crate::log::Damage;
 use crate::log::write::reorder::Pending;
 use crate::model::numbers::Offset;
 
 /// How many bytes of messages a tick verifies.
 const SCRUB_BYTES: usize = if cfg!(test) { 16 << 10 } else { 1 << 20 };
-/// After each pass over the log, the scrub rests for this many times as long as that took, but at least for
-/// a minute. So it reads about 100 kB per second.
+/// After each pass over the log, the scrub rests for at least this many times as long as that took. So it reads at most
+/// about 100 kB per second.
 const REST_FACTOR: u32 = 9;
-const REST_MIN: Duration = Duration::from_secs(60);
+/// The shortest rest of a healthy log. Disks spin down after minutes, and are built for a few starts a day.
+const REST_HEALTHY: Duration = Duration::from_secs(6 * 3_600);
+/// The shortest rest once the scrub or a reader has found damage, because a failing disk seldom damages only one message.
+const REST_DAMAGED: Duration = Duration::from_secs(60);
 
 /// The writer's part in finding and repairing damage.
 #[derive(Default)]
 pub(super) struct Repairs {
     scrub: Scrub,
+    /// How many messages had been repaired when the last pass began.
+    repaired_before: u64,
     /// The hidden messages that were damaged when their turn came. Each becomes visible with its copy.
     unshown: BTreeSet<Offset>,
 }
@@ -41,7 +47,9 @@ enum Scrub {
         end: Offset,
     },
     Resting {
-        until: Instant,
+        since: Instant,
+        /// How long the last pass took.
+        pass: Duration,
     },
 }
 
@@ -51,14 +59,24 @@ impl Writer {
         let Some(store) = &mut self.store else { return };
         store.mark_synced();
         let (since, after, end) = match self.repairs.scrub {
-            Scrub::Resting { until } if now < until => return,
-            Scrub::Due | Scrub::Resting { .. } => (now, Offset::START, self.newest.offset()),
+            Scrub::Resting { since, pass } if now < since + self.rest_after(pass) => return,
+            Scrub::Due | Scrub::Resting { .. } => {
+                self.repairs.repaired_before = self.log.damage().repaired;
+                (now, Offset::START, self.newest.offset())
+            }
             Scrub::Reading { since, after, end } => (since, after, end),
         };
         self.repairs.scrub = match self.log.scrub(after, SCRUB_BYTES) {
             Some(after) if after < end => Scrub::Reading { since, after, end },
-            _ => Scrub::Resting { until: now + REST_MIN.max((now - since) * REST_FACTOR) },
+            _ => Scrub::Resting { since: now, pass: now - since },
         };
+    }
+
+    /// How long the scrub rests after a pass of this length.
+    fn rest_after(&self, pass: Duration) -> Duration {
+        let Damage { open, repaired } = self.log.damage();
+        let is_healthy = open == 0 && repaired == self.repairs.repaired_before;
+        (pass * REST_FACTOR).max(if is_healthy { REST_HEALTHY } else { REST_DAMAGED })
     }
 
     /// Replaces damaged entries. Everything else must be synced. After a failure, readers still get the

@@ -148,6 +148,50 @@ fn the_scrub_finds_damage_that_nobody_reads_and_comes_back() {
     assert_eq!(read_all(open(&disk).0.log(), "t", 0), (Vec::from_iter(1..=2_000), 0));
 }
 
+/// Lets time pass, with a tick every ten seconds. Returns when the log first had so many damaged messages.
+fn tick_until_damaged(writer: &mut Writer, seconds: Range<u64>, count: u64) -> Option<u64> {
+    seconds.step_by(10).find(|&second| {
+        writer.tick(after(second));
+        writer.log().damage().open == count
+    })
+}
+
+/// A log whose first pass has found nothing.
+fn scrubbed(disk: &Faulty) -> Writer {
+    add_many(&mut open(disk).0);
+    let (mut writer, _) = open(disk);
+    (0..60).for_each(|second| _ = writer.tick(after(second)));
+    writer
+}
+
+#[test]
+fn the_scrub_rests_for_six_hours_after_each_pass_that_has_found_nothing() {
+    const HOUR: u64 = 3_600;
+    let disk = disk();
+    let mut writer = scrubbed(&disk);
+    damage(&disk, 9);
+    let found = tick_until_damaged(&mut writer, 60..7 * HOUR, 1).unwrap();
+    assert!((6 * HOUR..6 * HOUR + 60).contains(&found), "{found}");
+    send_copy(&writer, id(1, 10), record("t", 10));
+    writer.commit().unwrap();
+    // One more pass follows soon, and finds nothing.
+    assert_eq!(tick_until_damaged(&mut writer, found..7 * HOUR, 1), None);
+    damage(&disk, 19);
+    let found = tick_until_damaged(&mut writer, 7 * HOUR..14 * HOUR, 1).unwrap();
+    assert!(found > 12 * HOUR, "{found}");
+}
+
+#[test]
+fn damage_that_a_reader_finds_ends_the_rest_of_the_scrub() {
+    let disk = disk();
+    let mut writer = scrubbed(&disk);
+    damage(&disk, 9);
+    damage(&disk, 999);
+    let log = writer.log().clone();
+    assert!(log.load(log.find(&[9]).pop().flatten().unwrap()).is_err());
+    assert!(tick_until_damaged(&mut writer, 60..600, 2).is_some());
+}
+
 #[test]
 fn a_file_with_the_only_trace_of_a_message_stays_until_there_is_a_copy() {
     let disk = disk();
