@@ -11,6 +11,7 @@ use gossiper_member::cluster::members::{ADDRESSES_MAX, is_name};
 use gossiper_member::format::zone::InvalidZone;
 use gossiper_member::log::write::Writer;
 use gossiper_member::log::write::commit::Worker;
+use gossiper_member::model::memory_limit::MemoryLimit;
 use gossiper_member::model::retention::{Retention, Retentions};
 use gossiper_member::model::selection::Selection;
 use gossiper_member::node::past::Past;
@@ -32,7 +33,6 @@ use crate::run::{Command, Stop, Task};
 use crate::stats::Counters;
 use crate::status::Board;
 use crate::storage::{self, now, random};
-use crate::topic::QUEUE_BYTES;
 
 /// The default of [`Builder::payload_max`].
 const PAYLOAD_MAX: usize = 1 << 20;
@@ -60,6 +60,7 @@ pub struct Builder {
     retained_patterns: Vec<(String, Retention)>,
     memory_budget: Option<u64>,
     memory_room: Option<u64>,
+    memory_limit: MemoryLimit,
     merges_clusters: bool,
     limits: Limits,
     pub(crate) timeouts: Timeouts,
@@ -110,6 +111,7 @@ impl Builder {
             retentions: Retentions::default(),
             memory_budget: None,
             memory_room: None,
+            memory_limit: MemoryLimit::default(),
             retained_patterns: Vec::new(),
             merges_clusters: false,
             limits: Limits::default(),
@@ -263,6 +265,14 @@ impl Builder {
         self
     }
 
+    /// Fits the node's queues into a limit of `bytes`, which so many `nodes` share. This is internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory_limit(mut self, bytes: u64, nodes: u16) -> Self {
+        self.memory_limit = MemoryLimit { bytes, nodes: nodes.max(1) };
+        self
+    }
+
     /// Starts the node with an endpoint of its own, and joins these nodes. Everyone with the `secret`
     /// belongs to the cluster. The port is free again when [`shutdown`](Gossiper::shutdown) or
     /// [`leave`](Gossiper::leave) returns.
@@ -364,12 +374,13 @@ impl Builder {
         }
         let store =
             self.store.ok_or(missing("choose where messages are kept: `store` or `in_memory`"))?;
-        let (retentions, memory_room) = (self.retentions, self.memory_room);
+        let (retentions, memory_room, limit) =
+            (self.retentions, self.memory_room, self.memory_limit);
         let own_name = name.clone();
         let open = move || -> Result<_, StartError> {
             let mut writer = match store {
-                Store::Folder(folder) => storage::open(&folder, retentions)?,
-                Store::Memory => Writer::in_memory(retentions, random(), now()),
+                Store::Folder(folder) => storage::open_within(limit, &folder, retentions)?,
+                Store::Memory => Writer::in_memory_within(limit, retentions, random(), now()),
             };
             writer.set_memory_room(memory_room);
             let past = Past::load(&mut writer, &own_name, random(), SystemTime::now())?;
@@ -433,7 +444,7 @@ impl Builder {
             payload_max: self.payload_max,
             commands: commands_in,
             confirming: Default::default(),
-            queue: Arc::new(Semaphore::new(QUEUE_BYTES)),
+            queue: Arc::new(Semaphore::new(limit.calls_bytes())),
             links,
             log,
             backlog,

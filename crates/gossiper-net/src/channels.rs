@@ -21,7 +21,6 @@ use sha2::{Digest as _, Sha256};
 pub use self::census::CensusError;
 pub use crate::freezes::{Freeze, Freezes, Mark};
 use crate::record::{Lifetime, SKIPS_FIELDS, ShortLived, ShortLivedBatch, TOPIC_BYTES_MAX};
-use crate::topic::{QUEUE_BYTES, QUEUED_BYTES};
 use crate::{Author, Gossiper, PublishError, Receipt};
 
 mod census;
@@ -193,7 +192,7 @@ impl Pipeline {
     /// If it is empty.
     pub async fn submit(&mut self) -> Result<Receipt, PublishError> {
         assert!(!self.is_empty(), "a receipt needs a message");
-        let space = (self.bytes() + self.len() * QUEUED_BYTES).min(QUEUE_BYTES) as u32;
+        let space = self.gossiper.room_in_queue(self.len(), self.bytes());
         let space = self.gossiper.0.queue.clone().acquire_many_owned(space).await;
         let records = mem::take(&mut self.records).into_records();
         let received = self.received.take().expect("the first message has set it");

@@ -5,9 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, iter};
 
+use gossiper_member::model::memory_limit::MemoryLimit;
 use iroh::endpoint::{
     BindOpts, Incoming, IncomingAddr, MtuDiscoveryConfig, PortmapperConfig, QuicTransportConfig,
-    QuicTransportConfigBuilder, presets,
+    QuicTransportConfigBuilder, VarInt, presets,
 };
 use iroh::protocol::{IncomingFilterOutcome, Router, RouterBuilder};
 use iroh::{Endpoint, EndpointId, NetReportConfig, RelayMode, SecretKey};
@@ -16,11 +17,7 @@ use tokio::time::sleep;
 use crate::links::Links;
 use crate::{ALPN, Gossiper};
 
-/// How many bytes may be in flight from a member. Much more isn't safe: iroh closes a connection
-/// whose stream has over 1,024 gaps.
-pub(crate) const WINDOW: u32 = 4 << 20;
-
-/// The same, until a node has proved that it is a member.
+/// How many bytes may be in flight from a node, until it has proved that it is a member.
 const GREETING_WINDOW: u32 = 64 << 10;
 
 /// How many handshakes a node begins per `HANDSHAKE_PERIOD` for addresses that may be forged. Both are
@@ -116,6 +113,11 @@ pub(crate) async fn release(endpoint: Endpoint) {
     }
 }
 
+/// How many bytes may be in flight from a member.
+pub(crate) fn window(limit: MemoryLimit) -> VarInt {
+    VarInt::from_u32(limit.window_bytes() as u32)
+}
+
 /// The settings for both ends of a connection.
 pub(crate) fn transport(initial_rtt: Duration) -> QuicTransportConfigBuilder {
     // With a step of over half the range, the first probe has the full size, and usually is the last.
@@ -129,7 +131,7 @@ pub(crate) fn transport(initial_rtt: Duration) -> QuicTransportConfigBuilder {
         .max_concurrent_uni_streams(1_u8.into())
         // Nodes send no datagrams, and outsiders could fill their buffer, too.
         .datagram_receive_buffer_size(None)
-        .stream_receive_window(WINDOW.into())
+        .stream_receive_window(window(MemoryLimit::default()))
         .receive_window(GREETING_WINDOW.into())
 }
 

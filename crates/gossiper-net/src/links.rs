@@ -70,7 +70,7 @@ pub(crate) struct Me {
     pub(crate) timeouts: Timeouts,
 }
 
-/// News for the node. While the permit of a packet is held, its sender has less room for others.
+/// News for the node. While the permit of a packet is held, the inbox has less room for others.
 pub(crate) type LinkEvent = (Input, Option<OwnedSemaphorePermit>);
 
 /// The connections to other members. They are closed when the receiver of the events is dropped.
@@ -87,6 +87,8 @@ struct Inner {
     admission: Admission,
     log: Log,
     events: mpsc::Sender<LinkEvent>,
+    /// The memory for the packets among those events. Peers get it in the order in which they ask, one packet at a time.
+    inbox: Arc<Semaphore>,
     stats: Arc<Counters>,
     state: Mutex<State>,
     /// There may be new events, or another time to wake up.
@@ -133,6 +135,7 @@ impl Links {
             endpoint: Mutex::new(Some(endpoint)),
             timeouts,
             admission,
+            inbox: Arc::new(Semaphore::new(log.memory_limit().inbox_bytes())),
             log,
             events,
             stats,

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Instant, SystemTime};
 
 use gossiper_member::log::write::Writer;
+use gossiper_member::model::memory_limit::MemoryLimit;
 use gossiper_member::model::retention::Retentions;
 use gossiper_member::model::time::Now;
 use gossiper_member::store;
@@ -25,15 +26,25 @@ pub(crate) fn random() -> u64 {
     getrandom::u64().expect("the system has random numbers, or QUIC wouldn't work")
 }
 
-/// Opens the log in a folder, or creates it.
+#[cfg(test)]
 pub(crate) fn open(path: &Path, retentions: Retentions) -> Result<Writer, StoreError> {
+    open_within(MemoryLimit::default(), path, retentions)
+}
+
+/// Opens the log in a folder, or creates it.
+pub(crate) fn open_within(
+    limit: MemoryLimit,
+    path: &Path,
+    retentions: Retentions,
+) -> Result<Writer, StoreError> {
     let failed = |error| StoreError::Io { folder: path.into(), error };
     let mut folder = Folder::open(path)?;
     upgrade_opened(&folder, &mut |_| Ok(())).map_err(failed)?;
     folder.lock_log()?;
     let log = folder.log();
     let disk = Box::new(disk::Folder::of(folder).map_err(failed)?);
-    let opened = Writer::open(disk, FILE_BYTES, retentions, random(), now()).map_err(failed)?;
+    let opened = Writer::open_within(limit, disk, FILE_BYTES, retentions, random(), now())
+        .map_err(failed)?;
     for damage in opened.damage() {
         tracing::error!(
             "messages are lost, because in {}, {damage}; peers send those that they have",

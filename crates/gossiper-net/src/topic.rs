@@ -29,9 +29,8 @@ use crate::zones::{ZoneReach, ZonesNotReached};
 const REACH_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the refusal of a conditional write waits for the change that has caused it to be stored.
 const UNMET_WAITS: Duration = Duration::from_secs(1);
-/// How many bytes of messages may wait for the node, and how many each takes besides its own.
-pub(crate) const QUEUE_BYTES: usize = 128 << 20;
-pub(crate) const QUEUED_BYTES: usize = 400;
+/// How many bytes a message that waits for the node takes besides its own.
+const QUEUED_BYTES: usize = 400;
 
 /// A topic of a [`Gossiper`]. It keeps the node [running](crate#shutting-down).
 #[derive(Clone, Debug)]
@@ -246,7 +245,7 @@ impl Topic {
         if self.name.len() > TOPIC_BYTES_MAX {
             return Err(PublishError::TopicTooLong);
         }
-        Ok((len + QUEUED_BYTES) as u32)
+        Ok(self.gossiper.room_in_queue(1, len))
     }
 
     pub(crate) fn record(&self, payload: &[u8]) -> Record {
@@ -334,6 +333,11 @@ impl Topic {
 }
 
 impl Gossiper {
+    /// How much room so many messages take in the node's queue. If they are larger than the queue, they take all of it.
+    pub(crate) fn room_in_queue(&self, count: usize, bytes: usize) -> u32 {
+        (bytes + count * QUEUED_BYTES).min(self.0.log.memory_limit().calls_bytes()) as u32
+    }
+
     /// Gives the node a write that only members of this format can read.
     pub(crate) fn request(
         &self,

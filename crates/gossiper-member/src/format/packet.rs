@@ -177,6 +177,17 @@ impl Packet {
             _ => 0,
         }
     }
+
+    /// How many messages it carries.
+    #[must_use]
+    pub fn message_count(&self) -> usize {
+        match self {
+            Self::Frame { records, .. } => records.len(),
+            Self::Copies(copies) => copies.len(),
+            Self::Values(Exchange::Part(part)) => part.changes.len(),
+            _ => 0,
+        }
+    }
 }
 
 /// How new a key is at one node.

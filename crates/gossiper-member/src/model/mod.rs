@@ -4,6 +4,7 @@ pub mod bugs;
 #[cfg(test)]
 pub(crate) mod guard;
 pub mod id_set;
+pub mod memory_limit;
 pub mod message_id;
 pub mod numbers;
 pub mod progress;

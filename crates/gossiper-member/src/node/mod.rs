@@ -262,10 +262,10 @@ impl Node {
             || self.frames.next_retry(&self.cx).is_some_and(|at| at <= self.cx.now.at)
     }
 
-    /// How many bytes of messages wait for [`submit`](Self::submit).
+    /// Whether so many messages wait for [`submit`](Self::submit) that the host must pass no further inputs before.
     #[must_use]
-    pub fn waiting_bytes(&self) -> usize {
-        self.cx.batch.bytes()
+    pub fn is_batch_full(&self) -> bool {
+        self.cx.backlog.is_batch_full(&self.cx.batch)
     }
 
     /// Returns work for the disk. Pass it to the [`Worker`](crate::log::write::commit::Worker).

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use gossiper_core::{Frame, NodeId, Payload, Rumor, RumorId};
-use gossiper_member::log::write::commit::{self, BACKLOG_BYTES, Backlog};
+use gossiper_member::log::write::commit::{self, Backlog};
 use gossiper_member::model::retention::Retentions;
 use gossiper_member::node::past::Past;
 use gossiper_member::node::{Input, Limits, Need, Node};
@@ -214,7 +214,8 @@ async fn a_node_takes_in_no_more_messages_until_a_slow_disk_has_caught_up() {
     let left =
         waiting(events.max_capacity(), events.capacity()) + waiting(100, queue.available_permits());
     let taken = (160 - left) << 20;
-    assert!((BACKLOG_BYTES..BACKLOG_BYTES + 2 * GROUP_BYTES).contains(&taken), "{taken}");
+    let bytes_max = 64 << 20;
+    assert!((bytes_max..bytes_max + 2 * GROUP_BYTES).contains(&taken), "{taken}");
 
     drop(disk);
     until("the rest", || {

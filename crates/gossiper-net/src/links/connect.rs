@@ -18,7 +18,7 @@ use super::packets::{Packets, read_greeting};
 use super::peer::{Shared, Wire, invalid};
 use super::{Links, close};
 use crate::admission::{Secret, to_key};
-use crate::endpoint::WINDOW;
+use crate::endpoint::window;
 use crate::packet::Packet;
 
 /// Why a connection doesn't come about.
@@ -132,7 +132,7 @@ impl Links {
         if member.key != key || !self.admits(connection, &member.name, &greeting.proofs) {
             return Err(invalid(format!("{:?} has another secret, or the wrong key", member.name)));
         }
-        connection.set_receive_window(WINDOW.into());
+        connection.set_receive_window(window(self.0.log.memory_limit()));
         Ok((greeting, stream))
     }
 

@@ -6,14 +6,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, mem};
 
-use gossiper_core::NodeId;
+use gossiper_core::{NodeId, Rumor};
 use gossiper_member::cluster::links::{QUEUE_BYTES_MAX, QUEUE_MAX};
 use gossiper_member::cluster::members::Member;
 use gossiper_member::format::codec::{Decoder, Encoder};
+use gossiper_member::format::record::Record;
 use gossiper_member::format::values::{Exchange, Part};
 use gossiper_member::node::Input;
 use iroh::endpoint::{Connection, SendStream};
-use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::sync::{Notify, mpsc};
 use tokio::task;
 
 use super::Links;
@@ -21,8 +22,8 @@ use super::packets::{Packets, Read, frozen};
 use crate::packet::Packet;
 use crate::reading;
 
-/// How many bytes from one peer may wait for this node. It must be at least [`PACKET_MAX`](gossiper_member::format::codec::PACKET_MAX).
-const INBOX_BYTES: usize = 16 << 20;
+/// The memory of a decoded message, besides its bytes in the packet.
+const DECODED_BYTES: usize = size_of::<(Rumor, Record)>();
 
 /// How much is written at once. Larger writes save little.
 const WRITE_BYTES: usize = 256 << 10;
@@ -105,7 +106,7 @@ impl Wire {
 impl Links {
     /// Passes on a peer's packets until it ends the stream.
     pub(super) async fn read(&self, from: NodeId, mut packets: Packets) -> io::Result<()> {
-        let inbox = Arc::new(Semaphore::new(INBOX_BYTES));
+        let inbox_bytes = self.0.log.memory_limit().inbox_bytes();
         let (mut decoder, opened) = (Decoder::default(), Instant::now());
         loop {
             let bytes = match packets.next(self.0.timeouts.idle).await? {
@@ -117,7 +118,7 @@ impl Links {
                 }
                 Read::End => break,
             };
-            let room = inbox.clone().acquire_many_owned(bytes.len() as u32).await;
+            let len = bytes.len();
             match decoder.decode(bytes).map_err(invalid)? {
                 Some(Packet::Members(members)) => self.learn(from, members),
                 Some(Packet::Need(is_needed)) => {
@@ -142,6 +143,9 @@ impl Links {
                 // The node believes a single such reading of a clock. The next connection has a fresh one.
                 Some(Packet::Source(_)) if self.has_just_thawed(opened) => return Err(frozen()),
                 Some(packet) => {
+                    // A packet that is larger than the inbox waits until it has all of it.
+                    let memory = (len + packet.message_count() * DECODED_BYTES).min(inbox_bytes);
+                    let room = self.0.inbox.clone().acquire_many_owned(memory as u32).await;
                     let event = (Input::Received { from, packet }, room.ok());
                     self.0.events.send(event).await.map_err(io::Error::other)?;
                 }

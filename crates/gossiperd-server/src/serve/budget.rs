@@ -1,4 +1,5 @@
-//! Finds the process's limit on memory, from which the room of the index and the default of `--memory-budget` follow.
+//! Finds the process's limit on memory, from which the node's queues, the room of its index, and the default of
+//! `--memory-budget` follow.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -152,7 +153,7 @@ pub(super) fn apply(
             );
         }
     };
-    let builder = builder.memory_budget(budget);
+    let builder = builder.memory_limit(limit, nodes).memory_budget(budget);
     (if evicts { builder.memory_room(room) } else { builder }, Box::new(log))
 }
 

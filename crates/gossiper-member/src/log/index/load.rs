@@ -22,6 +22,7 @@ use super::sources::Sources;
 use super::topic::{Discarded, Lists, Shown, Topic};
 use super::{Index, Log};
 use crate::format::meaning::{Meaning, Subject};
+use crate::model::memory_limit::MemoryLimit;
 use crate::model::numbers::{Offset, Position};
 use crate::model::ranges::{Ranges, stream_of};
 use crate::model::time::WallTime;
@@ -38,6 +39,7 @@ use spool::{Packer, Spool, Spooled};
 /// Collects what is on disk.
 #[derive(Debug, Default)]
 pub struct Loader {
+    pub(super) memory_limit: MemoryLimit,
     /// The stored idempotency keys. The messages add theirs.
     pub(crate) attempts: Attempts,
     /// In the order of writing.
@@ -89,6 +91,10 @@ pub struct Expiry {
 }
 
 impl Loader {
+    pub(crate) fn new(memory_limit: MemoryLimit) -> Self {
+        Self { memory_limit, ..Self::default() }
+    }
+
     /// Adds an entry.
     pub fn add(&mut self, place: Location, kind: u8, head: &[u8]) {
         let Some(head) = Head::decode(kind, head) else { return };

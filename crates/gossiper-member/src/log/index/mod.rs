@@ -12,6 +12,7 @@ use tokio::sync::futures::OwnedNotified;
 use crate::format::epochs::Epochs;
 use crate::format::meaning::Meaning;
 use crate::format::record::Record;
+use crate::model::memory_limit::MemoryLimit;
 use crate::model::numbers::{Offset, Position};
 use crate::model::progress::Progress;
 use crate::model::ranges::stream_of;
@@ -95,6 +96,7 @@ struct Shared {
     overflow: Overflow,
     /// Whether the [`Room`] was full at the last tick. Otherwise, a publish needn't lock the index.
     was_room_full: AtomicBool,
+    memory_limit: MemoryLimit,
 }
 
 impl fmt::Debug for Shared {
@@ -173,12 +175,10 @@ impl Index {
 
 impl Log {
     /// Creates a log that is only in memory.
-    pub fn in_memory(now: Now) -> Self {
-        let sources = Lock::new(Sources::load(None, now));
-        let index = Lock::new(Index { has_payloads: true, ..Index::default() });
-        let (overflow, was_room_full) = Default::default();
-        let waking = Lock::default();
-        Self(Arc::new(Shared { index, sources, disk: None, waking, overflow, was_room_full }))
+    pub fn in_memory(memory_limit: MemoryLimit, now: Now) -> Self {
+        let sources = Sources::load(None, now);
+        let index = Index { has_payloads: true, ..Index::default() };
+        Self::new(index, sources, None, memory_limit)
     }
 
     /// Opens the log in a folder. Also returns the offsets of the hidden messages.
@@ -189,16 +189,31 @@ impl Log {
         sources: Sources,
         each_visible: impl FnMut(RumorId),
     ) -> (Self, Vec<Offset>) {
+        let memory_limit = loader.memory_limit;
         let (index, hidden) = loader.finish(expiry, &sources, each_visible);
-        let shared = Shared {
+        (Self::new(index, sources, Some(disk), memory_limit), hidden)
+    }
+
+    fn new(
+        index: Index,
+        sources: Sources,
+        disk: Option<Arc<dyn Read + Send + Sync>>,
+        memory_limit: MemoryLimit,
+    ) -> Self {
+        Self(Arc::new(Shared {
             index: Lock::new(index),
             sources: Lock::new(sources),
-            disk: Some(disk),
+            disk,
             waking: Lock::default(),
             overflow: Overflow::default(),
             was_room_full: AtomicBool::default(),
-        };
-        (Self(Arc::new(shared)), hidden)
+            memory_limit,
+        }))
+    }
+
+    /// The limit on the memory of the log's node.
+    pub fn memory_limit(&self) -> MemoryLimit {
+        self.0.memory_limit
     }
 
     /// After a restart, while no core has the messages: gives them consecutive places.

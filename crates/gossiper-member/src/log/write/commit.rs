@@ -26,10 +26,13 @@ mod worker;
 pub use confirmations::Confirmation;
 pub use worker::Worker;
 
-/// How many bytes of messages may wait for the disk before the node stops taking in more.
-pub const BACKLOG_BYTES: usize = 64 << 20;
+/// The memory of a message on its way to the disk, besides its bytes: its task, its names in the core and in the index, and
+/// its places in the writer's queues.
+const OVERHEAD_BYTES: usize = 400;
 /// About how many bytes are written together at most. Larger groups would only delay answers.
 pub const GROUP_BYTES: usize = 4 << 20;
+/// A full backlog has at least so many batches, so that the node can fill one while the worker writes another.
+const BATCHES_MIN: usize = 4;
 /// A disk that has work, and completes no sync for this long, counts as failed.
 const HANGS: Duration = Duration::from_secs(10);
 
@@ -84,6 +87,8 @@ pub struct Batch<P> {
     pub tasks: Vec<Task>,
     /// How many bytes their messages have.
     bytes: usize,
+    /// How many messages they have.
+    messages: usize,
     /// Values to keep under a name.
     pub notes: Vec<(&'static str, Bytes)>,
     /// The publishers that wait until these messages are stored.
@@ -109,6 +114,7 @@ impl<P> Default for Batch<P> {
         Self {
             tasks: Vec::new(),
             bytes: 0,
+            messages: 0,
             notes: Vec::new(),
             publishers: Vec::new(),
             published: Vec::new(),
@@ -125,6 +131,7 @@ impl<P> Batch<P> {
     /// Adds a message.
     pub fn push(&mut self, id: RumorId, record: Record) {
         self.bytes += record.as_bytes().len();
+        self.messages += 1;
         self.tasks.push(Task::Add(id, record));
     }
 
@@ -132,12 +139,19 @@ impl<P> Batch<P> {
     pub fn push_previews(&mut self, mut changes: Vec<(RumorId, Record)>) {
         Record::detach(&mut Vec::from_iter(changes.iter_mut().map(|(_, record)| record)));
         self.bytes += changes.iter().map(|(_, record)| record.as_bytes().len()).sum::<usize>();
+        self.messages += changes.len();
         self.tasks.push(Task::Preview(Step::Add(changes)));
     }
 
     /// How many bytes its messages have.
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// How much memory its messages take. Their bytes count twice: the batch gets [copies](Record::detach), and the node
+    /// keeps the originals for its peers until the log has those.
+    fn memory(&self) -> usize {
+        2 * self.bytes + self.messages * OVERHEAD_BYTES
     }
 }
 
@@ -155,9 +169,12 @@ pub struct Committer {
 }
 
 /// How far the disk is behind the node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Backlog {
     bytes: AtomicUsize,
+    /// The [memory](Batch::memory) of the same messages. Beyond `memory_max`, the node takes in no more.
+    memory: AtomicUsize,
+    memory_max: usize,
     state: Mutex<State>,
     packets_dropped: AtomicU64,
     evicted: AtomicU64,
@@ -249,6 +266,7 @@ impl Committer {
         let publishers = publishers.map(|(id, publisher)| (batch.number, id, publisher));
         self.backlog.state().publishers.extend(publishers);
         self.backlog.bytes.fetch_add(batch.bytes(), Ordering::Relaxed);
+        self.backlog.memory.fetch_add(batch.memory(), Ordering::Relaxed);
         batch
     }
 
@@ -260,6 +278,19 @@ impl Committer {
 }
 
 impl Backlog {
+    fn new(memory_max: usize, sync_count: Arc<AtomicU64>) -> Self {
+        Self {
+            bytes: AtomicUsize::new(0),
+            memory: AtomicUsize::new(0),
+            memory_max,
+            state: Mutex::default(),
+            packets_dropped: AtomicU64::new(0),
+            evicted: AtomicU64::new(0),
+            sync_count,
+            progress: Notify::new(),
+        }
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -282,17 +313,26 @@ impl Backlog {
     pub fn refusal(&self, record: &Record, now: Instant) -> Option<Arc<io::Error>> {
         let error = self.failure(now)?;
         let is_taken = error.get_ref().is_some_and(|it| it.is::<SpaceTaken>());
-        (!is_taken || !is_removal(record) || self.bytes() > BACKLOG_BYTES).then_some(error)
+        (!is_taken || !is_removal(record) || self.is_full()).then_some(error)
     }
 
     /// Whether the host may give the node packets. While the disk is behind or fails, peers keep them.
     pub fn takes_packets(&self, now: Instant) -> bool {
-        self.failure(now).is_none() && self.bytes() <= BACKLOG_BYTES
+        self.failure(now).is_none() && !self.is_full()
     }
 
     /// The same for the application's calls. If the disk fails, publishers must get their errors.
     pub fn takes_calls(&self, now: Instant) -> bool {
-        self.bytes() <= BACKLOG_BYTES || self.failure(now).is_some()
+        !self.is_full() || self.failure(now).is_some()
+    }
+
+    fn is_full(&self) -> bool {
+        self.memory.load(Ordering::Relaxed) > self.memory_max
+    }
+
+    /// Whether a batch has become so large that the node must submit it before it takes further inputs.
+    pub(crate) fn is_batch_full<P>(&self, batch: &Batch<P>) -> bool {
+        batch.bytes() >= GROUP_BYTES || batch.memory() >= self.memory_max / BATCHES_MIN
     }
 
     /// How many bytes of messages wait for the disk.

@@ -11,6 +11,7 @@ use crate::log::write::commit::Task;
 use crate::log::write::reorder::{Pending, ReorderBuffer};
 use crate::log::{Freed, Log};
 use crate::model::bugs::Bug;
+use crate::model::memory_limit::MemoryLimit;
 use crate::model::numbers::{Offset, Position};
 use crate::model::progress::Progress;
 use crate::model::random::Random;
@@ -111,7 +112,17 @@ pub struct Gone {
 impl Writer {
     /// Creates a log that is only in memory.
     pub fn in_memory(retentions: Retentions, seed: u64, now: Now) -> Self {
-        let log = Log::in_memory(now);
+        Self::in_memory_within(MemoryLimit::default(), retentions, seed, now)
+    }
+
+    /// The same for a node whose memory is limited.
+    pub fn in_memory_within(
+        limit: MemoryLimit,
+        retentions: Retentions,
+        seed: u64,
+        now: Now,
+    ) -> Self {
+        let log = Log::in_memory(limit, now);
         log.set_epochs(Epochs::new(Random(seed).bits()));
         Self::new(log, None, ReorderBuffer::default(), retentions)
     }

@@ -8,6 +8,7 @@ use super::reorder::{Pending, ReorderBuffer};
 use super::{Writer, attempts, notes, previews};
 use crate::log::index::entry::is_short_lived;
 use crate::log::{Loader, Log, Sources, Stored};
+use crate::model::memory_limit::MemoryLimit;
 use crate::model::numbers::Offset;
 use crate::model::random::Random;
 use crate::model::retention::Retentions;
@@ -23,8 +24,20 @@ impl Writer {
         seed: u64,
         now: Now,
     ) -> io::Result<Self> {
+        Self::open_within(MemoryLimit::default(), disk, file_bytes, retentions, seed, now)
+    }
+
+    /// The same for a node whose memory is limited.
+    pub fn open_within(
+        limit: MemoryLimit,
+        disk: Box<dyn Disk + Send>,
+        file_bytes: u32,
+        retentions: Retentions,
+        seed: u64,
+        now: Now,
+    ) -> io::Result<Self> {
         let (mut loader, mut order, mut random) =
-            (Loader::default(), ReorderBuffer::default(), Random(seed));
+            (Loader::new(limit), ReorderBuffer::default(), Random(seed));
         let (mut blocks, mut transient) = (Vec::new(), BTreeSet::new());
         let load = &mut |location: Location, kind, head: &[u8]| match kind {
             attempts::BLOCK => blocks.push(location),

@@ -30,8 +30,12 @@ pub struct Worker<P> {
     forget: Box<dyn FnMut(Gone) + Send>,
     backlog: Arc<Backlog>,
     confirmations: Confirmations<P>,
-    /// How many bytes of the backlog are in the writer.
+    /// How many bytes of the backlog are in the writer, and how much of its memory.
     unwritten: usize,
+    unwritten_memory: usize,
+    /// The memory of the messages since the last time that all were synced, including the hidden ones. They have left the
+    /// backlog, but the log can drop neither a message that isn't synced, nor any later one.
+    unsynced_memory: usize,
     ticked: Instant,
     /// Whether a segment may be worth compacting. Each tick says so, until a step finds none.
     may_compact: bool,
@@ -52,7 +56,8 @@ impl<P> Worker<P> {
         now: Instant,
     ) -> (Committer, Self) {
         let sync_count = writer.store.as_ref().map(Store::sync_count).unwrap_or_default();
-        let backlog = Arc::new(Backlog { sync_count, ..Backlog::default() });
+        let backlog =
+            Arc::new(Backlog::new(writer.log().memory_limit().backlog_bytes(), sync_count));
         let worker = Self {
             writer,
             send: Box::new(send),
@@ -60,6 +65,8 @@ impl<P> Worker<P> {
             backlog: backlog.clone(),
             confirmations: Confirmations::new(),
             unwritten: 0,
+            unwritten_memory: 0,
+            unsynced_memory: 0,
             ticked: now,
             may_compact: false,
             uncompacted: None,
@@ -85,7 +92,7 @@ impl<P> Worker<P> {
         self.writer.log().sources().now = now;
         let has_failed = self.backlog.state().failure.is_some();
         let is_due = self.is_due(now.at);
-        let must_sync = has_failed || is_due || group.iter().any(|batch| batch.must_sync);
+        let mut must_sync = has_failed || is_due || group.iter().any(|batch| batch.must_sync);
         let submitted = group.first().and_then(|batch| batch.since).unwrap_or(now.at);
         if has_failed || now.at - self.ticked.min(submitted) > HANGS {
             // Meanwhile, the node hasn't listened to its peers, or the missing messages wait in a later group.
@@ -97,6 +104,8 @@ impl<P> Worker<P> {
         let (mut packets, mut published) = (Vec::new(), Vec::new());
         for batch in group {
             self.unwritten += batch.bytes();
+            self.unwritten_memory += batch.memory();
+            self.unsynced_memory += batch.memory();
             for task in batch.tasks {
                 self.writer.carry_out(task, now.at);
             }
@@ -105,7 +114,10 @@ impl<P> Worker<P> {
             self.confirmations.add(batch.confirmations, now.at);
             published.push(batch.published);
         }
-        if published.iter().flatten().any(|&id| self.writer.is_hidden(id)) {
+        if self.unsynced_memory > self.backlog.memory_max {
+            (must_sync, self.unsynced_memory) = (true, 0);
+            self.writer.store_hidden();
+        } else if published.iter().flatten().any(|&id| self.writer.is_hidden(id)) {
             self.writer.store_hidden();
         }
         // A confirmation says that the change is on disk.
@@ -122,6 +134,7 @@ impl<P> Worker<P> {
             packets.extend(self.confirmations.take_due(&self.writer));
             packets.into_iter().for_each(|(to, packet)| (self.send)(to, packet));
             self.backlog.bytes.fetch_sub(mem::take(&mut self.unwritten), Ordering::Relaxed);
+            self.backlog.memory.fetch_sub(mem::take(&mut self.unwritten_memory), Ordering::Relaxed);
         } else {
             self.backlog.packets_dropped.fetch_add(packets.len() as u64, Ordering::Relaxed);
         }
@@ -179,6 +192,7 @@ impl<P> Worker<P> {
     fn tick(&mut self, now: Now) {
         self.ticked = now.at;
         self.may_compact = true;
+        self.unsynced_memory = 0;
         let gone = self.writer.tick(now);
         self.forget(gone);
     }
