@@ -265,11 +265,18 @@ impl Builder {
         self
     }
 
-    /// Fits the node's queues into a limit of `bytes`, which so many `nodes` share. This is internal.
+    /// Fits the node's queues into the limit that a `source` sets for a process with so many `nodes`. The node warns if its
+    /// keys outgrow `index_bytes`. This is internal.
     #[doc(hidden)]
     #[must_use]
-    pub fn memory_limit(mut self, bytes: u64, nodes: u16) -> Self {
-        self.memory_limit = MemoryLimit { bytes, nodes: nodes.max(1) };
+    pub fn memory_limit(
+        mut self,
+        source: &'static str,
+        bytes: u64,
+        nodes: u16,
+        index_bytes: u64,
+    ) -> Self {
+        self.memory_limit = MemoryLimit { bytes, nodes: nodes.max(1), source, index_bytes };
         self
     }
 

@@ -20,11 +20,15 @@ pub struct MemoryLimit {
     pub bytes: u64,
     /// How many nodes share the process.
     pub nodes: u16,
+    /// What sets the limit, such as "the cgroup's limit".
+    pub source: &'static str,
+    /// The largest index with which each node can start, run, and join within the limit.
+    pub index_bytes: u64,
 }
 
 impl Default for MemoryLimit {
     fn default() -> Self {
-        Self { bytes: u64::MAX, nodes: 1 }
+        Self { bytes: u64::MAX, nodes: 1, source: "no limit", index_bytes: u64::MAX }
     }
 }
 

@@ -153,7 +153,7 @@ pub(super) fn apply(
             );
         }
     };
-    let builder = builder.memory_limit(limit, nodes).memory_budget(budget);
+    let builder = builder.memory_limit(name, limit, nodes, safe_budget).memory_budget(budget);
     (if evicts { builder.memory_room(room) } else { builder }, Box::new(log))
 }
 

@@ -13,7 +13,7 @@ use super::{Index, Log};
 use crate::model::selection::INTERNAL;
 
 /// The budget is so many times the reserve.
-const RESERVE_PARTS: u64 = 10;
+pub(super) const RESERVE_PARTS: u64 = 10;
 /// However far a node is beyond its budget, small topics may still grow by one in so many parts of the reserve.
 const LAST_PARTS: u64 = 4;
 /// Keys may always take one in so many parts of the budget.

@@ -10,7 +10,7 @@ use super::topic::{Life, Topic};
 
 // `tests/memory.rs` compares these sizes with the allocations of a log. They include the allocator's rounding.
 /// A message in the index and in the protocol core.
-const MESSAGE_BYTES: u64 = 85;
+pub(super) const MESSAGE_BYTES: u64 = 85;
 /// The extra bytes of a message that is a value, a tombstone, an earlier change, or a previous value.
 const VALUE_BYTES: u64 = 150;
 const TOMBSTONE_BYTES: u64 = 52;
@@ -95,6 +95,11 @@ pub(super) struct Footprint {
 }
 
 impl Footprint {
+    /// The part for a topic's keys, without the topic itself.
+    pub(super) fn of_keys(topic: &Topic) -> u64 {
+        topic.keys().map_or(0, memory_of)
+    }
+
     pub(super) fn of(name: &str, topic: &Topic, weights: Weights) -> Self {
         if topic.is_blank() {
             return Self::default();
@@ -133,11 +138,19 @@ impl Footprint {
 
 fn memory_of(keys: &Keys) -> u64 {
     let (all, values) = (keys.size().count, keys.value_count() as u64);
-    // Allocators round a long name up by as much as a quarter.
-    let names = keys.name_bytes() + keys.name_bytes() / 4;
     keys.ttl_count() * TTL_BYTES
         + all * MESSAGE_BYTES
         + values * VALUE_BYTES
         + (all - values) * TOMBSTONE_BYTES
-        + names
+        + memory_of_names(keys.name_bytes())
+}
+
+/// The least that a key with this name takes besides its message, which is what its tombstone takes.
+pub(super) fn least_memory_of(key: &str) -> u64 {
+    TOMBSTONE_BYTES + memory_of_names(key.len() as u64)
+}
+
+/// Allocators round a long name up by as much as a quarter.
+fn memory_of_names(bytes: u64) -> u64 {
+    bytes + bytes / 4
 }

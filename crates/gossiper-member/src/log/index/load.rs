@@ -11,6 +11,7 @@ use super::age::Times;
 use super::attempts::Attempts;
 use super::coverage::Coverage;
 use super::entry::{Head, PREVIEW, record_bytes};
+use super::footprint::{Footprint, MESSAGE_BYTES};
 use super::messages::{Messages, Slot};
 use super::names::Names;
 use super::origins::Mark;
@@ -18,6 +19,7 @@ use super::outline::{Outline, OutlineLoader};
 use super::packed::PackedSet;
 use super::previews::Preview;
 use super::queue::Queue;
+use super::shortage::Shortage;
 use super::sources::Sources;
 use super::topic::{Discarded, Lists, Shown, Topic};
 use super::{Index, Log};
@@ -39,7 +41,7 @@ use spool::{Packer, Spool, Spooled};
 /// Collects what is on disk.
 #[derive(Debug, Default)]
 pub struct Loader {
-    pub(super) memory_limit: MemoryLimit,
+    shortage: Shortage,
     /// The stored idempotency keys. The messages add theirs.
     pub(crate) attempts: Attempts,
     /// In the order of writing.
@@ -62,6 +64,8 @@ pub struct Loader {
     /// All previews on disk, and then the offsets of those that count.
     found_previews: Vec<(Preview, Location)>,
     previews: BTreeSet<Offset>,
+    /// The least memory that the keys of all previews on disk take.
+    preview_memory: u64,
     coverage: Coverage,
 }
 
@@ -92,17 +96,20 @@ pub struct Expiry {
 
 impl Loader {
     pub(crate) fn new(memory_limit: MemoryLimit) -> Self {
-        Self { memory_limit, ..Self::default() }
+        Self { shortage: Shortage::new(memory_limit), ..Self::default() }
     }
 
     /// Adds an entry.
     pub fn add(&mut self, place: Location, kind: u8, head: &[u8]) {
         let Some(head) = Head::decode(kind, head) else { return };
         let Head { offset, position, id, .. } = head;
+        let messages = self.slots.len() as u64 * MESSAGE_BYTES;
+        self.shortage.on_entries(messages + self.keys.least_memory + self.preview_memory);
         if kind == PREVIEW {
             self.newest = self.newest.max(offset.position());
             let last = self.found_previews.last().map(|(last, _)| last);
             let preview = Preview::new(head, record_bytes(place), last);
+            self.preview_memory += preview.as_ref().map_or(0, Preview::least_memory);
             return self.found_previews.extend(preview.map(|preview| (preview, place)));
         }
         if position.is_none() && self.shown.get(&offset).is_some() {
@@ -223,6 +230,7 @@ impl Loader {
                 index.topics.set_noted(&name, true);
             }
             let passed = expiry.passed.get(&*name);
+            let earlier_keys = index.topics.budget.sum.keys;
             index.change_topic(&name, times.now, |topic, fx| {
                 for head in spool.drain(&mut self.keys) {
                     let Spooled {
@@ -260,6 +268,7 @@ impl Loader {
                     topic.replay(shown, was_passed, times, fx);
                     if let Some((number, key)) = key {
                         parking.park(number, &key, topic);
+                        self.shortage.on_keys(earlier_keys + Footprint::of_keys(topic));
                     } else if is_removal {
                         parking.park_survivors(topic);
                         fx.garbage.drop_entries();
@@ -273,6 +282,7 @@ impl Loader {
             });
         }
         drop((self.keys, parking));
+        index.shortage = self.shortage;
         while !index.topics.garbage.is_empty() {
             index.topics.garbage.step(&mut index.messages, &mut index.attempts);
         }

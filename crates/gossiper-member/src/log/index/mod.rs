@@ -48,6 +48,7 @@ pub(super) mod previews;
 mod queue;
 pub(super) mod removal;
 pub(super) mod room;
+mod shortage;
 pub(super) mod sizes;
 pub(super) mod sleepers;
 pub(super) mod sources;
@@ -71,6 +72,7 @@ use other_removals::OtherRemovals;
 use outline::{BlockNumber, Outline};
 use overflow::Overflow;
 use room::Room;
+use shortage::Shortage;
 use sources::Sources;
 use space::{NearlyFull, Quota};
 use tail::{Tails, Visible};
@@ -134,6 +136,7 @@ pub(crate) struct Index {
     pub(crate) quota: Quota,
     /// `None` if the log never evicts for memory.
     room: Option<Room>,
+    shortage: Shortage,
     /// Whether the log is only in memory.
     has_payloads: bool,
     /// See [`Log::set_nearly_full`].
@@ -168,6 +171,11 @@ impl Index {
         self.steps.set(self.steps.get() + count as u64);
     }
 
+    /// The keys have changed, or will grow by at least `coming` bytes.
+    fn review_shortage(&mut self, coming: u64) {
+        self.shortage.on_keys(self.topics.budget.sum.keys + coming);
+    }
+
     fn wake_all(&self) {
         self.topics.all_news().for_each(|news| news.notify_waiters());
     }
@@ -177,8 +185,9 @@ impl Log {
     /// Creates a log that is only in memory.
     pub fn in_memory(memory_limit: MemoryLimit, now: Now) -> Self {
         let sources = Sources::load(None, now);
-        let index = Index { has_payloads: true, ..Index::default() };
-        Self::new(index, sources, None, memory_limit)
+        let shortage = Shortage::new(memory_limit);
+        let index = Index { has_payloads: true, shortage, ..Index::default() };
+        Self::new(index, sources, None)
     }
 
     /// Opens the log in a folder. Also returns the offsets of the hidden messages.
@@ -189,17 +198,12 @@ impl Log {
         sources: Sources,
         each_visible: impl FnMut(RumorId),
     ) -> (Self, Vec<Offset>) {
-        let memory_limit = loader.memory_limit;
         let (index, hidden) = loader.finish(expiry, &sources, each_visible);
-        (Self::new(index, sources, Some(disk), memory_limit), hidden)
+        (Self::new(index, sources, Some(disk)), hidden)
     }
 
-    fn new(
-        index: Index,
-        sources: Sources,
-        disk: Option<Arc<dyn Read + Send + Sync>>,
-        memory_limit: MemoryLimit,
-    ) -> Self {
+    fn new(index: Index, sources: Sources, disk: Option<Arc<dyn Read + Send + Sync>>) -> Self {
+        let memory_limit = index.shortage.limit;
         Self(Arc::new(Shared {
             index: Lock::new(index),
             sources: Lock::new(sources),
@@ -363,6 +367,7 @@ impl Log {
         visible.for_each(|entry| index.coverage.add(entry.id));
         changes.iter().for_each(|entry| index.coverage.add_change(entry.id));
         changes.extend(entries.iter().filter(|it| it.position.is_none() && it.changes_keys()));
+        index.review_shortage(0);
         index.sweep_outline();
         index.tails.push(concerned.as_ref(), entries, live, &mut sources);
         match concerned {

@@ -15,6 +15,7 @@ use gossiper_core::{NodeId, RumorId, StreamDigest};
 use super::Log;
 use super::age::Times;
 use super::entry::{Entry, Head};
+use super::footprint::{MESSAGE_BYTES, least_memory_of};
 use super::messages::{OVERHEAD_BYTES, Stored};
 use super::topic::Shown;
 use crate::format::fields::{put_bytes, put_number, take_number};
@@ -132,6 +133,15 @@ impl Preview {
         bytes as usize + OVERHEAD_BYTES
     }
 
+    fn key(&self) -> &str {
+        str::from_utf8(self.key_and_fields().0).expect("`new` has encoded a string")
+    }
+
+    /// The least memory that its key will take in the index. That is also about what the preview takes until then.
+    pub(super) fn least_memory(&self) -> u64 {
+        MESSAGE_BYTES + least_memory_of(self.key())
+    }
+
     /// Takes out the previews that lose against another one for the same key. The rest keep their order.
     pub(crate) fn take_replaced(previews: &mut Vec<Self>) -> Vec<Self> {
         let mut is_replaced = vec![false; previews.len()];
@@ -186,6 +196,25 @@ impl Log {
         for &Entry { offset, id, ref record, .. } in entries {
             index.messages.add_preview(offset, Stored { id, record: record.clone() });
         }
+    }
+
+    /// The least memory that these previews will add to the keys.
+    pub(crate) fn memory_of_new_keys(&self, previews: &[Preview]) -> u64 {
+        let mut bytes = 0;
+        for part in previews.chunks(AT_ONCE) {
+            self.let_others_in();
+            let index = self.lock();
+            let is_new = |preview: &&Preview| {
+                index.keys(&preview.topic).is_none_or(|keys| keys.get(preview.key()).is_none())
+            };
+            bytes += part.iter().filter(is_new).map(Preview::least_memory).sum::<u64>();
+        }
+        bytes
+    }
+
+    /// Warns if the node has too little memory for keys that grow by so many bytes.
+    pub(crate) fn expect_keys(&self, bytes: u64) {
+        self.lock().review_shortage(bytes);
     }
 
     /// Removes previews that will never take effect.
@@ -292,6 +321,7 @@ impl Log {
                     topic.preview(shown, times, effects);
                 }
             });
+            index.review_shortage(0);
             if has_expired {
                 sources.clock.note_soon();
             }

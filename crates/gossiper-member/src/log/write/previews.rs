@@ -57,6 +57,8 @@ pub(super) struct Previews {
     /// The size of the open batch, and its size when it last had no replaced values.
     open_bytes: usize,
     thinned_bytes: usize,
+    /// The least memory that the open batch will add to the keys.
+    new_key_bytes: u64,
     complete: Vec<Preview>,
     /// How many batches are complete, and what peers have vouched for with them.
     batches: u64,
@@ -106,6 +108,7 @@ impl Writer {
     pub(crate) fn carry_out_preview(&mut self, step: Step) {
         if matches!(step, Step::Commit(_) | Step::Abort) {
             (self.previews.open_bytes, self.previews.thinned_bytes) = (0, 0);
+            self.previews.new_key_bytes = 0;
         }
         match step {
             Step::Add(changes) => self.add_previews(changes),
@@ -149,12 +152,15 @@ impl Writer {
             }
         }
         self.log.add_previews(&entries);
+        let added = &self.previews.open[self.previews.open.len() - entries.len()..];
+        self.previews.new_key_bytes += self.log.memory_of_new_keys(added);
         if self.store.is_some() {
             self.previews.unwritten.extend(entries);
         }
         if self.previews.open_bytes > 2 * self.previews.thinned_bytes {
             self.thin_previews();
         }
+        self.log.expect_keys(self.previews.new_key_bytes);
     }
 
     /// The position up to which all entries have taken effect, if the log shows those up to `shown`.
@@ -170,6 +176,9 @@ impl Writer {
         let replaced = Preview::take_replaced(&mut previews.open);
         previews.open_bytes -= replaced.iter().map(Preview::size).sum::<usize>();
         previews.thinned_bytes = previews.open_bytes;
+        // A key can have ended since its preview was counted.
+        previews.new_key_bytes =
+            previews.new_key_bytes.saturating_sub(self.log.memory_of_new_keys(&replaced));
         previews
             .unwritten
             .retain(|entry| replaced.binary_search_by_key(&entry.offset, |it| it.offset).is_err());

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
+use crate::log::index::footprint::least_memory_of;
 use crate::log::index::queue::Queue;
 
 /// Stands for the name of a key, in any topic. Numbers count from 0, in the order in which the scan finds the names.
@@ -25,6 +26,8 @@ pub(super) struct KeyNames {
     /// over it, so its random hashes change no result.
     numbers: HashTable<(u32, KeyNumber)>,
     hasher: RandomState,
+    /// The least memory that keys with these names take, besides their messages.
+    pub(super) least_memory: u64,
 }
 
 impl KeyNames {
@@ -39,6 +42,7 @@ impl KeyNames {
         let entry = self.numbers.entry(widen(hash), is_same, |&(hash, _)| widen(hash));
         let (_, number) = *entry.or_insert((hash, KeyNumber(next))).get();
         if number.0 == next {
+            self.least_memory += least_memory_of(key);
             self.names.push_back((Some(key.into()), 1));
         } else {
             self.names[number.0 as usize].1 += 1;
