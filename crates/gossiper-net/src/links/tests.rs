@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use gossiper_core::{Frame, Payload, RumorId, StreamDigest};
 use gossiper_member::cluster::links::{Event, IDLE_TIMEOUT};
 use gossiper_member::format::greeting::Greeting;
+use gossiper_member::model::memory_limit::MemoryLimit;
 use iroh::dns::DnsResolver;
 use iroh::endpoint::{PortmapperConfig, QuicTransportConfig, SendStream, presets};
 use iroh::{EndpointAddr, NetReportConfig, RelayMode, SecretKey};
@@ -48,6 +49,16 @@ async fn start(name: &str, number: u64, incarnation: u64) -> Node {
 }
 
 async fn start_with(name: &str, number: u64, incarnation: u64, timeouts: Timeouts) -> Node {
+    start_within(MemoryLimit::default(), name, number, incarnation, timeouts).await
+}
+
+async fn start_within(
+    limit: MemoryLimit,
+    name: &str,
+    number: u64,
+    incarnation: u64,
+    timeouts: Timeouts,
+) -> Node {
     let endpoint = endpoint(secret().key_for(name)).await;
     let (sender, events) = mpsc::channel(16);
     let stats = Arc::new(Counters::default());
@@ -59,7 +70,7 @@ async fn start_with(name: &str, number: u64, incarnation: u64, timeouts: Timeout
         admission,
         me,
         vec![],
-        Log::in_memory(crate::storage::now()),
+        Log::in_memory(limit, crate::storage::now()),
         sender,
         stats.clone(),
     );
@@ -160,6 +171,38 @@ async fn two_nodes_meet_by_one_address() {
     let members = a.links.members();
     let members: Vec<_> = members.iter().map(|m| (&*m.name, m.number.0, m.is_connected)).collect();
     assert_eq!(members, [("a", 1, true), ("b", 2, true)]);
+}
+
+#[tokio::test]
+async fn the_peers_of_a_small_node_share_its_inbox_and_lose_no_packet() {
+    let limit = MemoryLimit { bytes: 32 << 20, ..MemoryLimit::default() };
+    let mut a = start_within(limit, "a", 1, 1, Timeouts::NEVER).await;
+    let mut peers = [start("b", 2, 1).await, start("c", 3, 1).await];
+    for peer in &mut peers {
+        peer.links.join(vec![a.address("a")]).unwrap();
+        peer.await_all(["up 1"]).await;
+    }
+    // The inbox has room for one of the smaller packets, and for half of the largest.
+    let sizes = [600_000, 2 * limit.inbox_bytes(), 600_000];
+    for (peer, size) in peers.iter().flat_map(|peer| sizes.map(|size| (peer, size))) {
+        let id = RumorId {
+            origin: NodeId(9),
+            incarnation: 1,
+            sequence: getrandom::u32().unwrap().into(),
+        };
+        let copies = vec![(id, Record::new("t", 0, &vec![7; size]))];
+        assert!(peer.links.send(NodeId(1), Packet::Copies(copies)));
+    }
+    let mut left = peers.len() * sizes.len();
+    while left > 0 {
+        let (event, room) = timeout(PATIENCE, a.events.recv()).await.unwrap().unwrap();
+        if let Input::Received { packet: Packet::Copies(_), .. } = event {
+            let room = room.unwrap();
+            assert!(Arc::ptr_eq(room.semaphore(), &a.links.0.inbox));
+            assert!(room.num_permits() > 600_000 && a.links.0.inbox.available_permits() < 600_000);
+            left -= 1;
+        }
+    }
 }
 
 #[tokio::test]

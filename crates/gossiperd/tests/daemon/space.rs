@@ -148,3 +148,33 @@ fn full_memory_evicts_old_messages_and_refuses_only_a_topic_that_keeps_all() {
         node.api.publish("audit", &payload);
     }
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_node_that_is_too_small_for_the_keys_names_its_limit_while_it_fetches_and_while_it_loads() {
+    let cluster = Cluster::new();
+    let large = cluster.node("a", &[]);
+    // These keys take 30 MB, and the limit leaves the index 25 MB.
+    for thousands in 0..20 {
+        let line = |it| format!("{{\"key\":\"{thousands:02}{it:0998}\",\"payload\":\"on\"}}\n");
+        large.api.expect(200, "POST /v1/topics/t/keys", &String::from_iter((0..1_000).map(line)));
+    }
+    let limited =
+        ["sh", "-c", "ulimit -d 162000; TOKIO_WORKER_THREADS=1 exec \"$0\" \"$@\"", GOSSIPERD];
+    let flags = ["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--join", &large.address];
+    let mut small = cluster.node_with(&limited, "b", &flags);
+    let warning = "too little memory for the cluster's keys";
+    wait_until("it warns", || small.logged().contains(warning));
+    small.api.wait_until_ready();
+    small.stop();
+    let first_start = small.logged();
+    assert!(first_start.contains("but RLIMIT_DATA of "), "{first_start}");
+    assert_eq!(first_start.matches(warning).count(), 1);
+    small.start();
+    let logged = small.logged();
+    let first_line = logged[first_start.len()..].lines().next().unwrap();
+    assert!(
+        first_line.contains(warning) && first_line.contains("restart the node with"),
+        "{logged}"
+    );
+}

@@ -19,6 +19,7 @@ use crate::format::survey::{Step, Via};
 use crate::format::zone::{Claim, Placement};
 use crate::log::Log;
 use crate::log::write::tests::now;
+use crate::model::memory_limit::MemoryLimit;
 use crate::model::numbers::Version;
 
 fn record(len: usize) -> Record {
@@ -394,7 +395,8 @@ fn a_huge_message_is_repeated_only_after_a_while() {
 /// the publisher's clock, and when it arrives by the receiver's.
 fn seeming_ages(times: impl Iterator<Item = (u64, u64)>) -> Vec<i64> {
     let (start, id) = (now(), RumorId { origin: NodeId(1), incarnation: 1, sequence: 1 });
-    let (publisher, receiver) = (Log::in_memory(start), Log::in_memory(start));
+    let new_log = || Log::in_memory(MemoryLimit::default(), start);
+    let (publisher, receiver) = (new_log(), new_log());
     let source =
         Source { stream: stream_of(id), name: "a".into(), clock_ms: Some(0), previous: None };
     publisher.sources().learn(source, start.at);
