@@ -12,8 +12,8 @@ use gossiper_member::store::{Disk, Read, end_of, is_in_use};
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::{pwritev, retry_on_intr};
 
-use crate::backup;
 use crate::folder::{self, create_new, create_part, sync, sync_file};
+use crate::{allocator, backup};
 
 /// At most this many files are open.
 const OPEN_MAX: usize = 64;
@@ -199,6 +199,7 @@ fn allocate(mut file: &File, len: u32) -> io::Result<()> {
 
 impl Read for Folder {
     fn read(&self, file: u32, at: u32, bytes: &mut [u8]) -> io::Result<()> {
+        allocator::on_handed_over(bytes.len());
         self.file(file)?.read_exact_at(bytes, at.into())
     }
 

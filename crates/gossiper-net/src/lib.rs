@@ -533,6 +533,7 @@
 //! languages use the daemon `gossiperd`, which serves a node over HTTP.
 
 mod admission;
+mod allocator;
 mod backup;
 mod builder;
 mod catch_up;

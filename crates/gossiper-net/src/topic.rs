@@ -18,6 +18,7 @@ use gossiper_member::node::{Condition, Conflict, Input, OverQuota, Unmet};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::{sleep, timeout};
 
+use crate::allocator;
 use crate::edit::Author;
 use crate::gossiper::{Closed, Gossiper};
 use crate::record::{Record, SKIPS_FIELDS, TOPIC_BYTES_MAX};
@@ -250,6 +251,7 @@ impl Topic {
 
     pub(crate) fn record(&self, payload: &[u8]) -> Record {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        allocator::on_handed_over(payload.len());
         let record = Record::new(&self.name, now.as_millis() as u64, payload);
         match &self.author {
             Some(author) => record.with_author(author.as_str()),

@@ -20,7 +20,7 @@ use tokio::task;
 use super::Links;
 use super::packets::{Packets, Read, frozen};
 use crate::packet::Packet;
-use crate::reading;
+use crate::{allocator, reading};
 
 /// The memory of a decoded message, besides its bytes in the packet.
 const DECODED_BYTES: usize = size_of::<(Rumor, Record)>();
@@ -119,6 +119,7 @@ impl Links {
                 Read::End => break,
             };
             let len = bytes.len();
+            allocator::on_handed_over(len);
             match decoder.decode(bytes).map_err(invalid)? {
                 Some(Packet::Members(members)) => self.learn(from, members),
                 Some(Packet::Need(is_needed)) => {
