@@ -105,6 +105,8 @@ impl Node {
         }
         self.resume_values();
         self.search.on_values(&mut self.cx, self.values.awaited_since());
+        let would_pile_up = self.search.has_open_round() && self.cx.log.overflow().is_some();
+        self.values.pause_history(&self.cx, would_pile_up);
         for rumors in self.search.take_skipped() {
             self.catch_ups.on_skipped(&rumors);
         }

@@ -133,6 +133,11 @@ impl Search {
         self.hearsay.is_waiting()
     }
 
+    /// Whether the node waits for answers. Until then, the messages after the missing ones stay hidden.
+    pub(in crate::node) fn has_open_round(&self) -> bool {
+        self.round.is_some()
+    }
+
     /// Returns the messages that were found at no reachable member since the last call.
     pub(in crate::node) fn take_skipped(&mut self) -> Vec<StreamDigest> {
         mem::take(&mut self.skipped)

@@ -127,6 +127,8 @@ pub(super) struct Values {
     delay: Delay,
     /// The last request for history that each peer hasn't got yet.
     withheld: BTreeMap<NodeId, Frame>,
+    /// See [`pause_history`](Self::pause_history).
+    paused_since: Option<Instant>,
     /// The roll that the peers have last got unasked, and when. A witness has none.
     announced: (Option<Roll>, Instant),
     /// When the node last had an input.
@@ -155,6 +157,7 @@ impl Values {
             batches_awaited: 0,
             delay: Delay::default(),
             withheld: BTreeMap::new(),
+            paused_since: None,
             announced: (None, cx.now.at),
             ran: cx.now.at,
             was_failing: false,
@@ -395,7 +398,22 @@ impl Values {
     }
 
     fn withholds(&self, cx: &Context, to: NodeId) -> bool {
-        self.offers.awaits(to) || self.delay.applies(cx.now.at) || self.locality.withholds(cx, to)
+        self.offers.awaits(to)
+            || self.delay.applies(cx.now.at)
+            || self.paused_since.is_some()
+            || self.locality.withholds(cx, to)
+    }
+
+    /// Stops or resumes the requests for history.
+    ///
+    /// Suppose that a publisher's first messages have expired, and a member is down. A new node then searches for those
+    /// messages for seconds, while the rest of the history arrives at full speed, and stays hidden. The node never refuses
+    /// what it has asked for, so it must stop asking once the reorder buffer is full.
+    pub(super) fn pause_history(&mut self, cx: &Context, is_paused: bool) {
+        if is_paused != self.paused_since.is_some() {
+            self.paused_since = is_paused.then_some(cx.now.at);
+            self.wake(cx);
+        }
     }
 
     /// Call this after each input. Returns the requests for history that may go out now. It can also
@@ -481,9 +499,11 @@ impl Values {
             // The history no longer waits for the values, so its gaps mustn't either.
             self.baselines = Baselines::default();
         }
-        if self.delay.applies(now) && !self.withheld.is_empty() {
+        // A search can ask again at each tick, and such pauses must not keep a gap open forever.
+        let is_long_search = self.paused_since.is_some_and(|since| now - since >= SHORT_PAUSE);
+        if (self.delay.applies(now) || is_long_search) && !self.withheld.is_empty() {
             // Whatever waits for the history must not take this pause for its end.
-            let is_short = self.delay.length(now) < Some(SHORT_PAUSE);
+            let is_short = !is_long_search && self.delay.length(now) < Some(SHORT_PAUSE);
             cx.batch.tasks.push(if is_short { Task::Pause } else { Task::Wait });
             catch_ups.on_progress(now);
             self.locality.on_progress(now);
