@@ -1,6 +1,6 @@
 //! Keeps large messages from piling up in the allocator.
 //!
-//! One thread allocates a message, and another thread frees it, such as the log's. The daemon's allocator, mimalloc 2, reuses
+//! Suppose that a blocking thread reads a value from disk, and a worker frees it. The daemon's allocator, mimalloc 2, reuses
 //! such a block only after the first thread has collected it, and a thread collects at every hundredth allocation of over a
 //! kilobyte (`_mi_malloc_generic`). So a thread that allocates little besides messages of 1 MB holds 100 MB of freed ones.
 //! No setting changes that number, and the function that collects at once is `unsafe`.

@@ -270,26 +270,16 @@ fn a_watch_counts_with_the_topics_that_it_has_yet_to_list() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn large_values_from_a_peer_do_not_pile_up_in_the_allocator() {
+fn large_values_that_are_read_from_disk_do_not_pile_up_in_the_allocator() {
     let cluster = Cluster::new();
-    let sender = cluster.node("a", &[]);
-    let flags = ["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--join", &sender.address];
-    let receiver = cluster.node_with(&["env", "TOKIO_WORKER_THREADS=1", GOSSIPERD], "b", &flags);
-    sender.api.wait_for_members(2);
-    // A scrape would allocate, and so make the allocator collect.
-    let resident = || {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", receiver.pid())).unwrap();
-        let (_, rest) = status.split_once("RssAnon:").unwrap();
-        rest.split_whitespace().next().unwrap().parse::<usize>().unwrap() << 10
-    };
-    let (before, value) = (resident(), "x".repeat(1_000_000));
-    for key in 0..100 {
-        // Each value is stored before the next one is sent, so no queue grows on a busy machine.
-        sender.api.expect(
-            200,
-            &format!("PUT /v1/topics/t/keys/{key}?reach=2&timeout=100s"),
-            &value,
-        );
-        assert!(resident() < before + 40 * MIB, "from {before} to {} bytes", resident());
+    let flags = ["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
+    let node = cluster.node_with(&["env", "TOKIO_WORKER_THREADS=1", GOSSIPERD], "a", &flags);
+    let resident = || node.api.metric("process_resident_memory_bytes") as usize;
+    let (paths, value) = ((0..100).map(|key| format!("/v1/topics/t/keys/{key}")), "x".repeat(MIB));
+    paths.clone().for_each(|path| _ = node.api.expect(200, &format!("PUT {path}"), &value));
+    let before = resident();
+    for path in paths {
+        assert_eq!(node.api.call(&format!("GET {path}"), "").unwrap().0, 200);
+        assert!(resident() < before + 30 * MIB, "from {before} to {} bytes", resident());
     }
 }

@@ -13,7 +13,7 @@ const SCRUB_BYTES: usize = if cfg!(test) { 16 << 10 } else { 1 << 20 };
 /// After each pass over the log, the scrub rests for at least this many times as long as that took. So it reads at most
 /// about 100 kB per second.
 const REST_FACTOR: u32 = 9;
-/// The shortest rest of a healthy log. Disks spin down after minutes, and are built for a few starts a day.
+/// The shortest rest of a healthy log. Disks spin down after some minutes, and each start wears them.
 const REST_HEALTHY: Duration = Duration::from_secs(6 * 3_600);
 /// The shortest rest once the scrub or a reader has found damage, because a failing disk seldom damages only one message.
 const REST_DAMAGED: Duration = Duration::from_secs(60);

@@ -1,4 +1,4 @@
-//! A disk that is slow, but works.
+//! A disk that is slow, but works, and one that may sleep.
 
 use std::io::IoSlice;
 use std::sync::OnceLock;
@@ -132,4 +132,18 @@ fn a_message_that_waits_for_a_slow_disk_is_not_given_up() {
     let (clock, worker) = write_slowly(batches.collect(), &[]);
     assert!(clock.ticks() * TICK > 2 * reorder::PATIENCE);
     assert!(worker.writer.log().lock().given_up.ids().is_empty());
+}
+
+#[test]
+fn an_idle_log_only_stores_its_clock_once_an_hour() {
+    let (clock, mut worker) = write_slowly(vec![vec![1]], &[]);
+    let mut idle = |ticks: std::ops::Range<u32>| {
+        let before = clock.ticks();
+        ticks.for_each(|tick| carry_out(&mut worker, vec![Batch::default()], after(tick)));
+        clock.ticks() - before
+    };
+    idle(10..20);
+    let hour = (3_600_000 / TICK.as_millis()) as u32;
+    let syncs = [idle(20..hour - 20), idle(hour - 20..3 * hour + 20)];
+    assert_eq!(syncs, [0, 3]);
 }
