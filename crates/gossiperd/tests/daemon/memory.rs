@@ -280,6 +280,6 @@ fn large_values_that_are_read_from_disk_do_not_pile_up_in_the_allocator() {
     let before = resident();
     for path in paths {
         assert_eq!(node.api.call(&format!("GET {path}"), "").unwrap().0, 200);
-        assert!(resident() < before + 30 * MIB, "from {before} to {} bytes", resident());
+        assert!(resident() < before + 20 * MIB, "from {before} to {} bytes", resident());
     }
 }
