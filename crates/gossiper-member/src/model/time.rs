@@ -12,6 +12,8 @@ pub const TOLERANCE_MS: i64 = 2_000;
 pub const PLAUSIBLE_MS: Range<i64> = 1_577_836_800_000..4_102_444_800_000;
 /// How often a clock is stored. A machine without a battery goes on from there.
 const NOTED_EVERY_MS: i64 = 3_600_000;
+/// The same while the log gets no messages, so that an idle disk can sleep.
+const IDLE_NOTED_EVERY_MS: i64 = 6 * NOTED_EVERY_MS;
 
 /// A time on the [log's clock](Clock), in milliseconds. Messages age by it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -143,11 +145,16 @@ impl Clock {
         self.noted.is_stale = true;
     }
 
-    /// The clock as a note. That changes once an hour, and when the time of day jumps.
+    /// The log is about to write messages, so the next note must be at most an hour old.
+    pub fn before_messages(&mut self, now: Instant) {
+        self.noted.is_stale |= self.at(now) - self.noted.time >= NOTED_EVERY_MS;
+    }
+
+    /// The clock as a note. By itself, that changes every six hours, and when the time of day jumps.
     pub fn encode(&mut self, now: Now) -> Bytes {
         let (time, ahead_ms) = (self.at(now.at), self.ahead_ms(now));
         let has_jumped = (ahead_ms - self.noted.ahead_ms).abs() > TOLERANCE_MS;
-        if self.noted.is_stale || time - self.noted.time >= NOTED_EVERY_MS || has_jumped {
+        if self.noted.is_stale || time - self.noted.time >= IDLE_NOTED_EVERY_MS || has_jumped {
             self.noted = Noted { time, ahead_ms, is_stale: false };
         }
         [self.noted.time.0, self.noted.ahead_ms].map(i64::to_le_bytes).concat().into()
@@ -159,6 +166,24 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn the_note_changes_hourly_beside_messages_and_rarely_without_them() {
+        for (has_messages, expected) in [(true, 24), (false, 4)] {
+            let time = UNIX_EPOCH + Duration::from_millis(PLAUSIBLE_MS.start as u64);
+            let start = Now { at: Instant::now(), time };
+            let mut clock = Clock::start(None, start);
+            let mut notes = Vec::from_iter((0..24 * 60).map(|minute| {
+                let passed = Duration::from_secs(60 * minute);
+                if has_messages {
+                    clock.before_messages(start.at + passed);
+                }
+                clock.encode(Now { at: start.at + passed, time: time + passed })
+            }));
+            notes.dedup();
+            assert_eq!(notes.len(), expected);
+        }
+    }
 
     #[test]
     fn a_start_counts_the_shortest_plausible_downtime() {

@@ -82,7 +82,13 @@ impl Writer {
             self.note_gaps();
         }
         self.settle_losses();
-        let notes = self.log.sources().take_notes();
+        let mut sources = self.log.sources();
+        if !self.staged.is_empty() {
+            let now = sources.now.at;
+            sources.clock.before_messages(now);
+        }
+        let notes = sources.take_notes();
+        drop(sources);
         notes.into_iter().for_each(|(name, value)| self.set_note(&name, value));
         let mut result = if self.has_given_up && self.is_on_disk() {
             self.store_given_up()
