@@ -46,11 +46,12 @@ pub fn fit_allocator() {
     }
 }
 
-/// How many blocking threads the runtime may start, if `RLIMIT_DATA` limits them. Each subscriber that reads from disk
-/// takes such a thread, and the stacks of tokio's default of 512 threads count as 1 GiB.
+/// How many blocking threads the runtime may start, if the memory limits them. Each subscriber that reads from disk takes
+/// such a thread. Under `RLIMIT_DATA`, the stacks of tokio's default of 512 threads count as 1 GiB.
 #[must_use]
 pub fn blocking_threads_max() -> Option<usize> {
-    getrlimit(Resource::Data).current.map(blocking_threads_within)
+    let for_stacks = getrlimit(Resource::Data).current.map(blocking_threads_within);
+    for_stacks.into_iter().chain(Limits::of_process().reading_threads()).min()
 }
 
 fn blocking_threads_within(limit: u64) -> usize {
@@ -94,6 +95,12 @@ impl Limits {
             visible_cgroup: cgroup_limit(visible),
             ..Self::default()
         }
+    }
+
+    /// The allocator keeps about 4 MiB of freed values for each thread that reads large ones. Those may take a quarter of the memory.
+    fn reading_threads(self) -> Option<usize> {
+        let limit = self.cgroup.into_iter().chain(self.machine).min()?;
+        Some((limit / (16 << 20)).clamp(4, 512) as usize)
     }
 
     fn plan(self, nodes: u16) -> Option<Plan> {
@@ -248,6 +255,14 @@ mod tests {
             let sizes = [plan.room, plan.safe_budget, plan.default_budget];
             assert_eq!(sizes.map(|bytes| bytes / 1_000_000), [93, 93, budget_mb]);
         }
+    }
+
+    #[test]
+    fn only_a_small_machine_or_cgroup_lowers_the_number_of_reading_threads() {
+        let threads = |cgroup| {
+            Limits { cgroup, machine: Some(1 << 34), ..Limits::default() }.reading_threads()
+        };
+        assert_eq!([Some(1 << 27), Some(1 << 30), None].map(threads), [8, 64, 512].map(Some));
     }
 
     #[test]
