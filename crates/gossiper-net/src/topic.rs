@@ -191,6 +191,28 @@ impl Topic {
         self.enqueue_now(&payload, Some(Draft::request(check_key(request)?, &payload)))
     }
 
+    /// Waits in line for room in the node's queue, once for all these payloads. Each step of the result then
+    /// [sends](Self::send) one of them, with the idempotency key that `request` returns for its index.
+    #[doc(hidden)]
+    pub async fn send_in_turn(
+        &self,
+        payloads: Vec<Bytes>,
+        request: impl Fn(usize) -> Option<String>,
+    ) -> impl Iterator<Item = Result<Receipt, PublishError>> {
+        let bytes = payloads.iter().map(Bytes::len).sum();
+        let needed = self.gossiper.room_in_queue(payloads.len(), bytes);
+        let mut room = self.gossiper.0.queue.clone().acquire_many_owned(needed).await.ok();
+        payloads.into_iter().enumerate().map(move |(index, payload)| {
+            let share = self.check(&payload)? as usize;
+            let meaning = match request(index) {
+                Some(request) => Some(Draft::request(check_key(&request)?, &payload)),
+                None => None,
+            };
+            let share = room.as_mut().and_then(|room| room.split(share.min(room.num_permits())));
+            self.enqueue(self.record(&payload), meaning, share)
+        })
+    }
+
     pub(crate) async fn submit(
         &self,
         payload: &[u8],
@@ -464,4 +486,32 @@ pub struct NotReached {
     pub count: usize,
     /// Which nodes have it.
     pub reach: Reach,
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt as _;
+
+    use super::*;
+    use crate::testing::secret;
+
+    #[tokio::test]
+    async fn a_batch_gets_its_turn_once_although_other_writers_keep_the_queue_full() {
+        let builder = Gossiper::builder().name("a").in_memory();
+        let node = builder.start(secret(), "127.0.0.1:0".parse().unwrap(), None).await.unwrap();
+        let (topic, queue) = (node.topic("t"), &node.0.queue);
+        let all = queue.available_permits() as u32;
+        let earlier = queue.acquire_many(all).await.unwrap();
+        let mut batch = pin!(topic.send_in_turn(vec![Bytes::from_static(b"x"); 3], |_| None));
+        let mut later = pin!(queue.acquire_many(all));
+        assert!(batch.as_mut().now_or_never().is_none() && later.as_mut().now_or_never().is_none());
+        drop(earlier);
+        let receipts = Vec::from_iter(batch.await.map(Result::unwrap));
+        assert_eq!(receipts.len(), 3);
+        for receipt in receipts {
+            receipt.await.unwrap();
+        }
+    }
 }

@@ -1,17 +1,14 @@
 //! Publishes one message per line.
 
-use std::time::Duration;
-
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use gossiper_net::{Gossiper, MessageId, PublishError, Topic};
+use gossiper_net::{Gossiper, MessageId, Topic};
 use gossiperd_api::PAYLOAD_MAX;
 use gossiperd_api::answer::Batch;
 use gossiperd_api::changes::{BATCH_LINES_MAX as LINES_MAX, failed_after};
 use gossiperd_api::request::Publishing;
-use tokio::time::sleep;
 
 use super::extract::{IdempotencyKey, Metered, One, Params, Topics};
 use super::reach::{Awaited, QUESTIONS_MAX, Wait};
@@ -25,8 +22,6 @@ const LINE_BYTES: usize = 400;
 const BATCHES: &str = "\0batches";
 /// The memory of a question about one message. It is a guess.
 const QUESTION_BYTES: usize = 512;
-/// How long to wait for room in the node's queue. It is a guess.
-const PAUSE: Duration = Duration::from_millis(10);
 
 pub(super) async fn publish(
     State(gossiper): State<Gossiper>,
@@ -129,17 +124,14 @@ async fn store(
     offset: u64,
     lines: Vec<Bytes>,
 ) -> Result<Vec<MessageId>, Refusal> {
-    let mut receipts = Vec::with_capacity(lines.len());
-    while let Some(line) = lines.get(receipts.len()) {
-        let number = u128::from(offset) + receipts.len() as u128 + 1;
-        let sent = match key {
-            // No header has a line break, so this can't be the key of another request.
-            Some(key) => topic.send_once(&format!("{key}\n{number}"), line.clone()),
-            None => topic.send(line.clone()),
-        };
+    let (count, mut receipts) = (lines.len(), Vec::with_capacity(lines.len()));
+    let number_of = |index: usize| u128::from(offset) + index as u128 + 1;
+    // No header has a line break, so this can't be the key of another request.
+    let request = |index| key.map(|key| format!("{key}\n{}", number_of(index)));
+    for sent in topic.send_in_turn(lines, request).await {
+        let number = number_of(receipts.len());
         match sent {
             Ok(receipt) => receipts.push(receipt),
-            Err(PublishError::Busy) => sleep(PAUSE).await,
             Err(error) if receipts.is_empty() => return Err(error.into()),
             // A status below 500 would promise that nothing was published.
             Err(error) => return Err(unavailable(format!("line {number}: {error}"))),
@@ -155,7 +147,7 @@ async fn store(
     let Some((number, error)) = failure else { return Ok(ids) };
     let mut refusal = Refusal::from(error);
     if !ids.is_empty() {
-        let extent = failed_after(ids.len(), lines.len());
+        let extent = failed_after(ids.len(), count);
         refusal.reason = format!("line {number} {extent} messages: {}", refusal.reason);
     }
     Err(refusal)
