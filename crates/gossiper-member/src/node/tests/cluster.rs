@@ -173,6 +173,7 @@ impl Cluster {
             if matches!(packet, Packet::Stored { .. }) {
                 // The disk takes no time, so a peer that connects next finds these messages in the history.
                 self.pass(at, Input::Received { from: self.number(at), packet });
+                self.pass(at, Input::Wakeup);
                 continue;
             } else if to == at {
                 _ = self.hosts[at].report.send(Input::Received { from: self.number(at), packet });

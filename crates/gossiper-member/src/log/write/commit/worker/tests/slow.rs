@@ -135,7 +135,7 @@ fn a_message_that_waits_for_a_slow_disk_is_not_given_up() {
 }
 
 #[test]
-fn an_idle_log_only_stores_its_clock_once_an_hour() {
+fn an_idle_log_only_stores_its_clock_every_six_hours() {
     let (clock, mut worker) = write_slowly(vec![vec![1]], &[]);
     let mut idle = |ticks: std::ops::Range<u32>| {
         let before = clock.ticks();
@@ -144,6 +144,6 @@ fn an_idle_log_only_stores_its_clock_once_an_hour() {
     };
     idle(10..20);
     let hour = (3_600_000 / TICK.as_millis()) as u32;
-    let syncs = [idle(20..hour - 20), idle(hour - 20..3 * hour + 20)];
-    assert_eq!(syncs, [0, 3]);
+    let syncs = [idle(20..6 * hour - 20), idle(6 * hour - 20..7 * hour)];
+    assert_eq!(syncs, [0, 1]);
 }
