@@ -43,10 +43,14 @@ impl Judge<'_> {
     ) {
         let share = self.outcome.budgets.0.entry(name).or_default();
         *share = (used * 100 / budget.max(1)).max(*share);
-        // Evicted messages are lost, which is more than a cost. And without incidents, nothing excuses another copy.
-        let factor =
-            if matches!(guarantee, Guarantee::Frugal | Guarantee::Lean) { 1 } else { BUDGETS_MAX };
-        self.check(guarantee, used <= factor * budget, &what);
+        let limit = match guarantee {
+            // Evicted messages are lost, which is more than a cost.
+            Guarantee::Frugal => budget,
+            // That is four copies. While a cluster forms, three peers can answer a node's digests with the same message.
+            Guarantee::Lean => budget + budget / 3,
+            _ => BUDGETS_MAX * budget,
+        };
+        self.check(guarantee, used <= limit, &what);
         self.count(guarantee, Effect::OverBudget, used <= budget, what);
     }
 
