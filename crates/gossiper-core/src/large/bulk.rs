@@ -47,6 +47,9 @@ const ADVANCES_FOR: Duration = Duration::from_secs(1);
 const VALUES_MAX: usize = 64;
 /// How many pushed values of a stream a notice names. When the first one has arrived, the next one takes its place.
 const NAMES_PER_STREAM: usize = 3;
+/// How many peers may repair a node's large values at once. A peer's names wait behind its earlier frames, so more peers would
+/// send the same values. With only one, a peer with a slow uplink would keep the faster ones out.
+const REPAIRERS_MAX: usize = 2;
 /// How many names of each kind a node keeps from one notice. Beyond that, a value may come twice.
 const NAMES_MAX: usize = 256;
 
@@ -101,6 +104,12 @@ struct Word {
     names: Names,
     /// When those values last advanced. On a fast link, that is never reported, so the names never count.
     advanced: Option<Instant>,
+}
+
+impl Word {
+    fn counts(&self, now: Instant) -> bool {
+        self.advanced.is_some_and(|at| now - at < ADVANCES_FOR)
+    }
 }
 
 /// What a node knows of the bulk data that is on its way to it and to its peers.
@@ -194,16 +203,29 @@ impl Node {
         !self.awaited_names(now).is_empty()
     }
 
-    /// The notice that the host should send before a [digest](crate::Frame::streams) to a peer, if any. It is the same for all peers.
+    /// The notice that the host should send before a [digest](crate::Frame::streams) to this peer, if any.
     #[must_use]
-    pub fn notice_before_digest(&self, now: Instant, _to: NodeId) -> Option<Notice> {
-        let names = Some(self.awaited_names(now)).filter(|names| !names.is_empty())?;
+    pub fn notice_before_digest(&self, now: Instant, to: NodeId) -> Option<Notice> {
+        let mut names = Some(self.awaited_names(now)).filter(|names| !names.is_empty())?;
+        if !self.may_repair(to, now) {
+            names.pushed =
+                firsts(names.pushed.into_iter().chain(mem::take(&mut names.repaired)), 1);
+        }
         Some(Notice::Awaiting { pushed: names.pushed, repaired: names.repaired })
     }
 
+    /// Whether a peer may send further large repairs while those of other peers are advancing.
+    fn may_repair(&self, peer: NodeId, now: Instant) -> bool {
+        let is_repairing =
+            |word: &Word| word.names.repaired.iter().any(|&id| self.streams.lacks(id));
+        let repairers = self.bulk.words.iter().filter(|(_, it)| it.counts(now) && is_repairing(it));
+        let first = Vec::from_iter(repairers.map(|(&from, _)| from).take(REPAIRERS_MAX));
+        first.len() < REPAIRERS_MAX || first.contains(&peer)
+    }
+
     fn awaited_names(&self, now: Instant) -> Names {
-        let is_advancing = |word: &&Word| word.advanced.is_some_and(|at| now - at < ADVANCES_FOR);
-        let names = self.bulk.words.values().filter(is_advancing).map(|word| &word.names);
+        let names =
+            self.bulk.words.values().filter(|word| word.counts(now)).map(|word| &word.names);
         let is_missing = |id: &RumorId| self.streams.lacks(*id);
         let pushed = names.clone().flat_map(|names| &names.pushed).copied().filter(is_missing);
         let repaired = names.flat_map(|names| &names.repaired).copied().filter(is_missing);

@@ -82,6 +82,18 @@ fn a_named_value_is_awaited_for_a_second_after_its_senders_last_progress() {
 }
 
 #[test]
+fn only_two_peers_at_a_time_may_send_further_large_repairs() {
+    let mut leaf = Dialogue::in_star(1, 5, keeping());
+    let notices = [(3, 2), (4, 5)].map(|(from, sequence)| {
+        leaf.receive_notice(from, under_way(&[], &[sequence]));
+        leaf.report_arriving(from, MEGABYTE);
+        [2, 4].map(|to| leaf.bench.node.notice_before_digest(leaf.bench.now, NodeId(to)).unwrap())
+    });
+    let with_one = [awaiting(&[], &[2]), awaiting(&[], &[2])];
+    assert_eq!(notices, [with_one, [awaiting(&[2], &[]), awaiting(&[], &[2, 5])]]);
+}
+
+#[test]
 fn a_name_ends_when_its_value_arrives_or_its_sender_names_others() {
     let mut leaf = Dialogue::in_star(1, 4, keeping());
     leaf.receive_notice(2, under_way(&[4, 6], &[]));
