@@ -10,7 +10,7 @@ const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cases/network");
 fn drawn_runs_keep_all_guarantees_and_meet_every_ordinary_fault() {
     let Hunt { failures, tally } = hunt(1, 200, 2, &|_, _| ());
     assert_eq!((failures, tally.too_frequent()), (vec![], vec![]));
-    assert_eq!((tally.faults.0.len(), tally.checked.len()), (24, 57), "{tally:?}");
+    assert_eq!((tally.faults.0.len(), tally.checked.len()), (24, 58), "{tally:?}");
     // Each check runs in a fifth of all seeds. So few seeds can have less by chance.
     let rare = Vec::from_iter(tally.checked.iter().filter(|(_, seeds)| **seeds < 30));
     assert_eq!(rare, []);
