@@ -112,13 +112,13 @@ impl Word {
     }
 }
 
-/// What a node knows of the bulk data that is on its way to it and to its peers.
+/// The bulk data that is on its way to this node and to its peers, as far as this node knows.
 #[derive(Debug, Default)]
 pub(crate) struct Bulk {
     /// Whether the host takes notices from the outbox.
     has_notices: bool,
     words: BTreeMap<NodeId, Word>,
-    /// What each peer has said that it awaits, until its next digest arrives.
+    /// The values that each peer has reported as awaited, until its next digest arrives.
     awaiting: BTreeMap<NodeId, Names>,
     /// The next values that reach each peer through a slow link from this node to a relay, as of `told_at`.
     relayed: BTreeMap<NodeId, Vec<RumorId>>,

@@ -20,7 +20,7 @@ pub struct MemoryLimit {
     pub bytes: u64,
     /// How many nodes share the process.
     pub nodes: u16,
-    /// What sets the limit, such as "the cgroup's limit".
+    /// The origin of the limit, such as "the cgroup's limit".
     pub source: &'static str,
     /// The largest index with which each node can start, run, and join within the limit.
     pub index_bytes: u64,
@@ -33,7 +33,7 @@ impl Default for MemoryLimit {
 }
 
 impl MemoryLimit {
-    /// How many bytes a peer may send that this node hasn't read. The full size is the most that is safe: iroh closes a
+    /// The limit on unread bytes per peer. The full size is the most that is safe: iroh closes a
     /// connection whose stream has over 1,024 gaps.
     #[must_use]
     pub fn window_bytes(self) -> usize {

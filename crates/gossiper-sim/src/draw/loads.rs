@@ -14,7 +14,7 @@ const BEGIN_MS: u64 = 10_000;
 /// The payloads of a run have at most this many bytes, times the number of their receivers. That keeps a run short.
 const BYTES_MAX: u64 = 30_000_000;
 
-/// Who writes what.
+/// The writers of a load and their writes.
 struct Writes {
     machines: Vec<usize>,
     bytes: u64,

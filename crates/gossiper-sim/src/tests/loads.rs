@@ -3,7 +3,7 @@
 use super::speed::{BEGIN_MS, FAST_KBIT, cluster, findings, link, put};
 use crate::*;
 
-/// What the writers of a load write.
+/// The kind of data that the writers of a load write.
 #[derive(Clone, Copy, Debug)]
 enum Writes {
     Messages,

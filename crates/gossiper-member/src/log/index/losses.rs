@@ -118,7 +118,7 @@ pub(crate) struct Concerned {
     pub(crate) is_everyone: bool,
     pub(crate) crowd: Option<Arc<TopicFilter>>,
     pub(crate) topics: Vec<Arc<str>>,
-    /// What the notices report.
+    /// The losses that the notices report.
     pub(crate) losses: Vec<Arc<Loss>>,
 }
 

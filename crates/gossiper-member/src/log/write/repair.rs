@@ -10,7 +10,7 @@ use crate::model::numbers::Offset;
 
 /// How many bytes of messages a tick verifies.
 const SCRUB_BYTES: usize = if cfg!(test) { 16 << 10 } else { 1 << 20 };
-/// After each pass over the log, the scrub rests for at least this many times as long as that took. So it reads at most
+/// After each scan of the log, the scrub rests for at least this many times as long as that took. So it reads at most
 /// about 100 kB per second.
 const REST_FACTOR: u32 = 9;
 /// The shortest rest of a healthy log. Disks spin down after some minutes, and each start wears them.

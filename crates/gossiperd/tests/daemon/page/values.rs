@@ -41,7 +41,7 @@ fn edit_overwrites_only_a_value_that_it_has_shown() {
     // A paused page learns of the change from the node's refusal.
     page.wait_for("#values", "mine");
     page.eval("follow.click()");
-    // A refresh that has begun before the pause still ends. The list of topics goes on, and shows when the next has begun.
+    // A refresh that started before the pause still ends. The list of topics goes on, and shows when the next has started.
     for topic in ["u", "v"] {
         node.api.publish(topic, "");
         page.wait_for(&format!("#topic-list [data-key={topic}]"), "");

@@ -33,7 +33,7 @@ pub(super) struct Probes {
     recent: VecDeque<Probe>,
     /// How long after the last one the next one is due.
     pause: Duration,
-    /// When the node last asked the other peers in vain.
+    /// When the node last asked the other peers without success.
     busy_at: Option<Instant>,
 }
 
