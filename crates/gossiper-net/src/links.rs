@@ -10,6 +10,7 @@ mod connect;
 mod distances;
 mod health;
 mod knock;
+mod lookup;
 pub(crate) mod outages;
 mod packets;
 mod peer;

@@ -9,7 +9,6 @@ use gossiper_member::cluster::links::{Failure, KEEP_ALIVE};
 use gossiper_member::cluster::members::{ADDRESSES_MAX, Key};
 use iroh::endpoint::{ConnectOptions, ConnectingError, ConnectionError, TransportErrorCode};
 use iroh::{EndpointAddr, EndpointId, TransportAddr};
-use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -17,6 +16,7 @@ use super::Links;
 use super::cause::{Cause, detail};
 use super::connect::Error;
 use super::knock::Answer;
+use super::lookup::look_up;
 use crate::codec::ALPN;
 use crate::endpoint::{addressee, transport};
 
@@ -135,10 +135,11 @@ impl Links {
         if host.contains("://") {
             return Ok(host.parse().into_iter().map(TransportAddr::Relay).collect());
         }
-        let found = lookup_host(&host).await;
+        let found = look_up(&host).await;
         let found = found.map_err(|error| format!("DNS has no address for {host} ({error})"))?;
         let sockets = self.bound_sockets();
         let found = found
+            .into_iter()
             .map(dialable)
             .filter(|to| sockets.iter().any(|own| own.is_ipv4() == to.is_ipv4()));
         let found: Vec<_> = found.map(TransportAddr::Ip).collect();
