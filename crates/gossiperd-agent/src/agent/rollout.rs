@@ -116,7 +116,12 @@ impl Rollout {
         let Some((outcome, _)) = service.run(Hook::Health).await else { return false };
         let facts = |it: &Trial| (it.state().unhealthy.is_some(), it.state().runs.is_proven);
         let (before, could_wait) = (facts(&self.trial), self.trial.rollback().is_none());
-        self.trial.probe(start, outcome, self.trial_time(service));
+        match outcome {
+            Err(error) if service.blocker_of(Hook::Health).is_some() => {
+                self.trial.probe_survived(start, error);
+            }
+            outcome => self.trial.probe(start, outcome, self.trial_time(service)),
+        }
         match (&self.trial.state().unhealthy, before.0) {
             (Some(error), false) => service.port.note(error),
             (None, true) => service.port.note("healthy again"),

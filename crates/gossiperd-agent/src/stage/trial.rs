@@ -291,6 +291,14 @@ impl Trial {
         }
     }
 
+    /// A probe has timed out, and is still running. No other probe can show soon that the service works again, so this failure
+    /// alone doesn't excuse the next revision. Otherwise, one hung probe would leave a bad change in place.
+    pub(crate) fn probe_survived(&mut self, start: Duration, error: String) {
+        let had_failed = self.is_failing || self.state.unhealthy.is_some();
+        self.probe(start, Err(error), None);
+        self.is_failing &= had_failed;
+    }
+
     fn pass(&mut self, now: Duration, soak: Option<Duration>) {
         if self.has_health {
             (self.state.unhealthy, self.is_failing, self.starts_until) =

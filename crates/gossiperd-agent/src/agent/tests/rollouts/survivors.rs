@@ -67,6 +67,31 @@ fn a_surviving_health_command_delays_only_the_next_health_command() {
 }
 
 #[test]
+fn one_surviving_probe_excuses_no_bad_change_but_a_second_one_does() {
+    for (probes, kept) in [(1, "a=1"), (2, "a=sick")] {
+        let mut it = Machine::canary();
+        it.health =
+            Some(format!("! test -e outage && ! grep -rq --exclude-dir={PRIVATE} sick folder"));
+        it.restart(false, None);
+        it.apply(&["a=1"]);
+        it.soak();
+        it.host().unkillable = Some(Hook::Health);
+        fs::write(it.path("../outage"), "").unwrap();
+        for _ in 0..probes {
+            it.host().survivors.clear();
+            it.apply(&[]);
+            assert_eq!(it.host().survivors.len(), 1);
+        }
+        fs::remove_file(it.path("../outage")).unwrap();
+        it.apply(&["a=sick"]);
+        assert_eq!(it.files(), ["a=sick"]);
+        it.end_survivor();
+        it.apply(&[]);
+        assert_eq!(it.files(), [kept], "after {probes} probes");
+    }
+}
+
+#[test]
 fn a_check_that_survives_beside_a_health_command_blocks_the_next_change() {
     let mut it = canary_with_surviving_probe();
     it.host().unkillable = Some(Hook::Check);
