@@ -52,6 +52,28 @@ def test_a_callback_can_fail_and_use_the_client(cluster, caplog):
         gossiper.topic("t").view()
 
 
+def test_a_callback_whose_task_group_fails_stalls_no_other_callback(cluster, caplog):
+    async def fail():
+        await asyncio.sleep(0)
+        raise ValueError
+
+    async def fail_in_group(_):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fail())
+
+    async def main(url):
+        changes = asyncio.Queue()
+        async with Gossiper(url) as gossiper, gossiper.topic("t").view() as view:
+            view.on_change(fail_in_group)
+            view.on_change(changes.put)
+            for key in "ab":
+                await gossiper.topic("t").set(key, "1")
+                assert (await asyncio.wait_for(changes.get(), 60)).key == key
+
+    asyncio.run(main(cluster.node().url))
+    assert caplog.text.count("a view's callback has failed") == 2
+
+
 def test_async_views_and_holds_end_with_their_block_client_or_loop(cluster):
     async def main(url):
         changes = asyncio.Queue()

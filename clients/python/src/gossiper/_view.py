@@ -165,9 +165,11 @@ class View(BaseView):
                 try:
                     if inspect.isawaitable(result := callback(change)):
                         await result
-                except (Exception, asyncio.CancelledError):
-                    # A callback also raises `CancelledError` if it awaits a cancelled task.
-                    if self._calling and self._calling.cancelling():
+                except (Exception, asyncio.CancelledError) as error:
+                    # A callback also raises `CancelledError` if it awaits a cancelled task. And before
+                    # Python 3.13, a `TaskGroup` that has failed leaves its task marked as cancelling.
+                    is_cancelled = isinstance(error, asyncio.CancelledError)
+                    if is_cancelled and self._calling and self._calling.cancelling():
                         raise
                     log.exception("a view's callback has failed for the key %r", change.key)
 
