@@ -102,16 +102,27 @@ impl Publisher<'_> {
     }
 
     async fn publish_argument(&self, message: &str) -> Result<(), Failure> {
-        let mut request = self.request("messages")?.body(message.to_owned());
-        if let Some(key) = &self.key {
-            request = request.header("idempotency-key", key);
+        let send = async |key: Option<&str>| {
+            let mut request = self.request("messages")?.body(message.to_owned());
+            if let Some(key) = key {
+                request = request.header("idempotency-key", key);
+            }
+            self.node.call::<Sent>(request).await
+        };
+        let mut own_key = self.key.as_deref().filter(|_| self.args.idempotency_key.is_none());
+        let mut answer = send(self.key.as_deref()).await;
+        // While a member of version 0.1 is up, nodes refuse idempotency keys.
+        if own_key.is_some()
+            && let Err(error) = &answer
+            && refusal(error) == Some(StatusCode::CONFLICT)
+            && !is_in_doubt(error)
+        {
+            (own_key, answer) = (None, send(None).await);
         }
-        let own_key = self.key.as_deref().filter(|_| self.args.idempotency_key.is_none());
         let repeat =
             Repeat(own_key.map(|key| {
                 repeat_with_key(key, may_print(message).then(|| self.command(Some(key))))
             }));
-        let answer = self.node.call::<Sent>(request).await;
         let answer = answer.map_err(|error| repeat.if_in_doubt(error))?;
         confirm(self.args.reach, &answer).map_err(|error| repeat.after_write(error))
     }

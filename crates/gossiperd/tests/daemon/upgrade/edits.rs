@@ -57,6 +57,18 @@ fn an_author_does_not_lock_out_an_older_release() {
 }
 
 #[test]
+#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
+fn the_command_publishes_beside_an_older_release_that_knows_no_idempotency_keys() {
+    let cluster = Cluster::new();
+    let new = cluster.node("new", &[]);
+    let old = cluster.node_of(&daemon_of("0.1.0"), "old", &["--join", &new.address]);
+    new.api.wait_for_members(2);
+    let output = crate::support::run(&["publish", "t", "tea", "--url", &new.api.url()], "");
+    assert!(output.status.success(), "{output:?}");
+    wait_until("the old node has the message", || old.api.payloads("t") == ["tea"]);
+}
+
+#[test]
 #[ignore = "needs version 0.5.0; .ci/older-releases builds it"]
 fn repeating_a_value_of_an_older_release_keeps_the_last_different_one() {
     let cluster = Cluster::new();
