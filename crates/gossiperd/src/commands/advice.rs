@@ -11,6 +11,7 @@
 //! | a conditional `set` or `remove` | find its condition false | `--idempotency-key` |
 
 use std::error::Error;
+use std::io::{self, IsTerminal as _};
 use std::{env, fmt};
 
 use gossiperd_client::remote::{add_advice, is_in_doubt, without_credentials};
@@ -57,9 +58,11 @@ pub(super) fn write_flags(reach: ReachArgs, client: &Client) -> Vec<String> {
     flags
 }
 
-/// Whether a printed command may have this value. Errors end up in logs.
+/// Whether a printed command may have this value. Any value can be a password, so none goes into a job's log.
 pub(super) fn may_print(value: &str) -> bool {
-    value.len() <= VALUE_MAX && hide_private_keys(value.as_bytes()) == value.as_bytes()
+    io::stderr().is_terminal()
+        && value.len() <= VALUE_MAX
+        && hide_private_keys(value.as_bytes()) == value.as_bytes()
 }
 
 /// The advice for a write whose idempotency key the command has made up. `command` is `None` if it can't be printed.

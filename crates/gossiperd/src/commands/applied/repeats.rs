@@ -73,7 +73,7 @@ impl SafeRun<'_> {
             false => "",
         };
         format!(
-            "Another run would also release the changes that an agent has rejected by then.{caveat} To finish safely{input}:\n  {}",
+            "Another run would also release the changes that an agent has rejected by then.{caveat} To repeat this run safely{input}:\n  {}",
             self.command(*reach)
         )
     }

@@ -28,6 +28,19 @@ fn advised_by(arguments: &[&str], input: &str) -> String {
     advised_in(stderr(&output))
 }
 
+/// Runs a command that must fail in a terminal, and returns the screen. It is `None` if the machine lacks `script`.
+fn error_in_terminal(arguments: &[&str]) -> Option<String> {
+    let mut command = Command::new(skip::find_program(&["script"])?);
+    let mut line = format!("'{GOSSIPERD}'");
+    for (index, argument) in arguments.iter().enumerate() {
+        command.env(format!("ARGUMENT_{index}"), argument);
+        line += &[" \"$ARGUMENT_", &index.to_string(), "\""].concat();
+    }
+    let output = command.args(["-qec", &line, "/dev/null"]).stdin(Stdio::null()).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    Some(String::from_utf8(output.stdout).unwrap().replace("\r\n", "\n"))
+}
+
 #[track_caller]
 fn advised_in(error: &str) -> String {
     let (_, rest) = error.split_once(":\n  gossiperd ").unwrap_or_else(|| panic!("{error}"));
@@ -94,8 +107,23 @@ fn a_printed_command_has_no_credentials() {
 
     let pem = "-----BEGIN PRIVATE KEY-----\nsecret\n-----END PRIVATE KEY-----";
     let url = loses_one_answer(&node);
-    let error = error_of(&["set", "--if-absent", "--url", &url, "--", "t", "key", pem]);
+    let set = ["set", "--if-absent", "--url", &url, "--", "t", "key", pem];
+    let Some(error) = error_in_terminal(&set) else { return };
     assert!(error.contains("add --idempotency-key ") && !error.contains("secret"), "{error}");
+}
+
+#[test]
+fn a_log_gets_the_idempotency_key_but_not_the_value() {
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    for write in [&["set", "t", "db", "hunter2", "--if-absent"][..], &["publish", "t", "hunter2"]] {
+        let error = error_of(&[write, &["--url", &loses_one_answer(&node)]].concat());
+        assert!(!error.contains("hunter2"), "{error}");
+        let (_, rest) = error.split_once("add --idempotency-key ").unwrap();
+        let key = rest.split_whitespace().next().unwrap();
+        stdout(&[write, &["--url", &node.api.url(), "--idempotency-key", key]].concat(), "");
+    }
+    assert_eq!(node.api.payloads("t"), ["hunter2"; 2]);
 }
 
 #[test]
@@ -171,7 +199,8 @@ fn a_conditional_write_in_doubt_is_repeated_with_its_idempotency_key() {
     let node = cluster.node_in_memory("a", &[]);
     let url = loses_one_answer(&node);
     let set = ["set", "--if-absent", "--ttl=1h 5m", "--url", &url, "--", "t", "a", ODD];
-    paste_twice(&advised_by(&set, ""), "");
+    let Some(error) = error_in_terminal(&set) else { return };
+    paste_twice(&advised_in(&error), "");
     assert_eq!(value(&node, "a"), ODD);
 
     let (url, id) = (loses_one_answer(&node), ids(&node).remove(0));
@@ -185,7 +214,10 @@ fn a_message_in_doubt_is_published_once() {
     let cluster = Cluster::new();
     let node = cluster.node_in_memory("a", &[]);
     let url = loses_one_answer(&node);
-    paste_twice(&advised_by(&["publish", "--url", &url, "--", "t", ODD], ""), "");
+    let Some(error) = error_in_terminal(&["publish", "--url", &url, "--", "t", ODD]) else {
+        return;
+    };
+    paste_twice(&advised_in(&error), "");
     assert_eq!(node.api.payloads("t"), [ODD]);
 }
 
