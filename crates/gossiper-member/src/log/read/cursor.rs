@@ -283,7 +283,7 @@ impl Cursor {
     /// Leaves out the notices ahead if they only concern messages that the subscriber has passed. After a restart, the log
     /// knows of a removed topic's messages only that they came before the removal.
     fn skip_passed_removals(&mut self) {
-        let has_notice = |view: &View| self.log.last_notice_of_removed(view, self.after).is_some();
+        let has_notice = |view: &View| self.log.has_notice_of_removed(view, self.after);
         if !self.passed.is_empty() && has_notice(&self.view) {
             let mut view = self.view.clone();
             view.covered.merge(&self.passed);
@@ -321,7 +321,7 @@ impl Cursor {
         let mut after = self.after;
         self.log.seek(&self.view, &mut after);
         // This look comes last, because the log can remove messages during the seek.
-        if after > self.after && self.log.last_notice_of_removed(&self.view, after).is_none() {
+        if after > self.after && !self.log.has_notice_of_removed(&self.view, after) {
             self.after = after;
         }
     }

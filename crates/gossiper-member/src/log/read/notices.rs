@@ -16,6 +16,7 @@
 //! Two rules connect notices with progress. Progress passes an unread message only together with a notice. And a bookmark
 //! covers the ids in the notices that it has passed: see [`passed_losses`](super::passed_losses).
 
+use std::iter;
 use std::ops::Bound::{Included, Unbounded};
 
 use gossiper_core::RumorId;
@@ -194,9 +195,19 @@ impl Forewarning {
 impl Log {
     /// The subscriber's last notice about removed messages, if it comes after a position.
     pub(super) fn last_notice_of_removed(&self, view: &View, after: Position) -> Option<Position> {
-        let (mut last, mut next) =
-            (None, Some(after).filter(|&it| it < self.lock().topics.discards.last));
-        while let Some(from) = next.take() {
+        self.notices_of_removed(view, after).max()
+    }
+
+    /// Whether there is such a notice. This looks at no further topics once it has found one.
+    pub(super) fn has_notice_of_removed(&self, view: &View, after: Position) -> bool {
+        self.notices_of_removed(view, after).next().is_some()
+    }
+
+    /// The last such notice in each block of topics that has any.
+    fn notices_of_removed(&self, view: &View, after: Position) -> impl Iterator<Item = Position> {
+        let mut next = Some(after).filter(|&it| it < self.lock().topics.discards.last);
+        let blocks = iter::from_fn(move || {
+            let (from, mut last) = (next.take()?, None);
             self.let_others_in();
             let (sources, index) = (self.sources(), self.lock());
             let elsewhere = ReadElsewhere::new(&view.covered, &index, &sources);
@@ -213,7 +224,8 @@ impl Log {
                     last = last.max(of_removed(topic, &elsewhere).into_iter().max());
                 }
             }
-        }
-        last.filter(|&last| last > after)
+            Some(last)
+        });
+        blocks.flatten().filter(move |&last| last > after)
     }
 }

@@ -61,6 +61,6 @@ fn read_upto(log: &Log, selection: &Selection, position: Position, wanted: Posit
     let (view, newest) = (View::new(selection.clone(), Wants::All), log.end().1);
     let upto = log.seek(&view, &mut { position }).map_or(newest, Position::previous);
     // A notice about removed messages lies at their end, so they may lie in front of `upto`.
-    let is_clear = upto >= wanted && log.last_notice_of_removed(&view, position).is_none();
+    let is_clear = upto >= wanted && !log.has_notice_of_removed(&view, position);
     if is_clear { upto } else { position }
 }

@@ -43,6 +43,18 @@ fn a_pattern_over_many_topics_costs_what_it_returns() {
 }
 
 #[test]
+fn an_acknowledgement_does_not_look_at_all_the_topics_whose_notices_lie_ahead() {
+    let mut writer = Writer::in_memory(keeping(1), 1, now());
+    add(&mut writer, (0..16_000).map(|it| (id(0, 1 + it), format!("t.{}", it / 2))));
+    writer.tick(now());
+    let (log, mut read) = (writer.log(), cursor(writer.log(), ">", Begin::Start));
+    take(log, &mut read, 100);
+    let (bookmark, mut reader) = (read.bookmark(), cursor(log, ">", Begin::Start));
+    let cost = steps(log, || assert_eq!(reader.acknowledge(&bookmark), Some(true)));
+    assert!((64..2_000).contains(&cost), "{cost} steps");
+}
+
+#[test]
 fn a_pattern_for_all_topics_looks_for_none_by_name() {
     let writer = filled(1, 1_000, 1_000);
     let log = writer.log();
