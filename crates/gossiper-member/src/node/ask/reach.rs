@@ -20,7 +20,7 @@ use crate::node::context::Context;
 
 mod probes;
 
-/// How many messages other members may wait for, and for how long.
+/// How many queries may wait for their messages, and for how long.
 const AWAITED_MAX: usize = 10_000;
 const AWAITED_FOR: Duration = Duration::from_secs(60);
 
@@ -56,8 +56,8 @@ pub(in crate::node) struct Reach {
     /// When the other peers get each query that only the chosen ones have got.
     deadlines: BTreeSet<(Instant, u64)>,
     probes: Probes,
-    /// The messages that haven't arrived yet, each with the members that have asked, and their queries.
-    awaited: BTreeMap<RumorId, BTreeMap<NodeId, (u64, Option<KeyState>)>>,
+    /// The queries about messages that haven't arrived yet. Each has the message, the member that asks, and its number.
+    awaited: BTreeMap<(RumorId, NodeId, u64), Option<KeyState>>,
     /// When those were last forgotten.
     awaited_since: Option<Instant>,
 }
@@ -208,12 +208,13 @@ impl Reach {
             self.awaited.clear();
             self.awaited_since = Some(cx.now.at);
         }
-        self.awaited.entry(id).or_default().insert(from, (query, key));
+        self.awaited.insert((id, from, query), key);
     }
 
     /// Answers the members that have asked for a message before it arrived.
     pub(in crate::node) fn on_delivered(&mut self, cx: &mut Context, relay: &Relay, id: RumorId) {
-        for (from, (query, key)) in self.awaited.remove(&id).unwrap_or_default() {
+        let all = (id, NodeId(0), 0)..=(id, NodeId(u64::MAX), u64::MAX);
+        for ((_, from, query), key) in Vec::from_iter(self.awaited.extract_if(all, |_, _| true)) {
             self.on_query(cx, relay, from, query, (id, key));
         }
     }
