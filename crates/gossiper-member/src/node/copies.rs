@@ -1,7 +1,7 @@
 //! Direct copies of small messages, which save the detour through the hub of a small cluster.
 //!
 //! The core [says](gossiper_core::Node::copy_receivers) which messages and peers qualify. This part adds the
-//! rules of a member: the load is light, the message is stored, and the peer understands copies.
+//! rules of a member: the load is light, the message is stored, and the peer understands copies and has room for them.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,6 +10,7 @@ use gossiper_core::{NodeId, RumorId, StreamDigest};
 
 use super::context::Context;
 use super::frames::Frames;
+use super::trace::Traces;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
 
@@ -23,6 +24,9 @@ const BURST: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// A larger message gets no copies, and counts as this size. So one large value doesn't end the copies of the flags after it.
 const COUNTED_MAX: usize = 1 << 10;
+/// A congested connection gets copies only while the node has got at most so many messages within [`BURST`], from all publishers
+/// together. More copies would crowd out the tree on a slow link. These few still overtake the bulk data on the hub's link.
+const QUIET_MESSAGES: usize = 16;
 /// The bytes that a copy takes besides its message, in the headers of IP, UDP, and QUIC.
 const HEADER_BYTES: usize = 64;
 
@@ -65,7 +69,12 @@ impl Copies {
     }
 
     /// Adds the copies to the batch that stores their messages, so that they leave after it is written.
-    pub(super) fn submit(&mut self, cx: &mut Context) {
+    pub(super) fn submit(
+        &mut self,
+        cx: &mut Context,
+        traces: &Traces,
+        is_congested: impl Fn(NodeId) -> bool,
+    ) {
         let mut by_peer = BTreeMap::<NodeId, Vec<_>>::new();
         for (place, record) in self.published.drain(..) {
             let Some(id) = cx.core.rumor_id(place) else { continue };
@@ -73,6 +82,9 @@ impl Copies {
             for to in receivers.filter(|&to| cx.peers.takes_shortcuts(to)) {
                 by_peer.entry(to).or_default().push((id, record.clone()));
             }
+        }
+        if traces.exceed(QUIET_MESSAGES, BURST, cx.now.at) {
+            by_peer.retain(|&to, _| !is_congested(to));
         }
         let packets = by_peer.into_iter().map(|(to, copies)| (to, Packet::Copies(copies)));
         cx.batch.packets.extend(packets);

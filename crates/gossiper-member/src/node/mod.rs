@@ -270,8 +270,17 @@ impl Node {
 
     /// Returns work for the disk. Pass it to the [`Worker`](crate::log::write::commit::Worker).
     pub fn submit(&mut self, now: Instant) -> Batch<Packet> {
+        self.submit_with(now, |_| false)
+    }
+
+    /// The same for a host that can tell whether the packets for a peer wait in a queue on their way.
+    pub fn submit_with(
+        &mut self,
+        now: Instant,
+        is_congested: impl Fn(NodeId) -> bool,
+    ) -> Batch<Packet> {
         self.predecessors.note(&mut self.cx);
-        self.copies.submit(&mut self.cx);
+        self.copies.submit(&mut self.cx, &self.traces, is_congested);
         self.frames.submit(&mut self.cx);
         let batch = self.committer.submit(mem::take(&mut self.cx.batch), now);
         self.frames.trim(&self.cx);

@@ -1,7 +1,7 @@
 //! Delivery traces: how the latest messages have arrived.
 
 use std::collections::VecDeque;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use gossiper_core::{Frame, NodeId, RumorId};
 
@@ -82,6 +82,11 @@ impl Traces {
     /// How many of the remembered messages have arrived since this time.
     pub(super) fn count_since(&self, since: Instant) -> u64 {
         (self.0.len() - self.0.partition_point(|trace| trace.at < since)) as u64
+    }
+
+    /// Whether more than `count` messages have arrived within this time. Its cost is constant.
+    pub(super) fn exceed(&self, count: usize, within: Duration, now: Instant) -> bool {
+        self.0.iter().nth_back(count).is_some_and(|trace| now - trace.at < within)
     }
 
     /// The last step of a message on its way to this node.

@@ -18,6 +18,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task;
 
 use super::Links;
+use super::distances::ShortestTrip;
 use super::packets::{Packets, Read, frozen};
 use crate::packet::Packet;
 use crate::{allocator, reading};
@@ -50,6 +51,7 @@ pub(super) struct Wire {
     /// If this is dropped, the peer still gets what waits, and then the connection ends.
     queue: mpsc::Sender<Packet>,
     pub(super) shared: Arc<Shared>,
+    pub(super) shortest_trip: ShortestTrip,
 }
 
 /// State that a wire shares with the tasks that read and write.
@@ -80,7 +82,8 @@ impl Wire {
         proofs: Vec<[u8; 32]>,
     ) -> (Self, mpsc::Receiver<Packet>) {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
-        (Self { connection, peer, format, proofs, queue, shared: Arc::default() }, waiting)
+        let (shared, shortest_trip) = (Arc::default(), ShortestTrip::of(&connection));
+        (Self { connection, peer, format, proofs, queue, shared, shortest_trip }, waiting)
     }
 
     /// Queues a packet, unless the peer reads too slowly.

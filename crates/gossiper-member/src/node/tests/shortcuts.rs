@@ -75,6 +75,22 @@ fn a_copy_leaves_only_when_its_message_is_stored() {
 }
 
 #[test]
+fn all_queries_that_overtake_a_message_are_answered_when_it_arrives() {
+    let mut cluster = mesh(&[]);
+    let (now, node) = (cluster.now, &mut cluster.hosts[1].node);
+    let record = Record::new("t", now.wall().0 as u64, b"x");
+    node.handle(Input::Publish { record: record.clone(), publisher: oneshot::channel().0 }, now);
+    let (id, from) = (node.cx.core.rumor_id(0).unwrap(), cluster.number(1));
+    let node = &mut cluster.hosts[2].node;
+    let queries = (1..=3).map(|query| Packet::Ask { query, id, key: None });
+    for packet in queries.chain([Packet::Copies(vec![(id, record)])]) {
+        node.handle(Input::Received { from, packet }, now);
+    }
+    let packets = node.submit(now.at).packets;
+    assert_eq!(packets.iter().filter(|it| matches!(it.1, Packet::Has { .. })).count(), 3);
+}
+
+#[test]
 fn an_older_peer_gets_no_copy() {
     let mut cluster = mesh(&[2]);
     let copies = count_copies(&mut cluster);
@@ -94,6 +110,21 @@ fn copies_end_only_under_the_publishers_own_load_and_begin_again_after_it() {
         cluster.run_for(Duration::from_secs(3));
         cluster.set(1, "flag", "off");
         assert_eq!(copies.get(), 1);
+    }
+}
+
+#[test]
+fn a_congested_connection_gets_copies_only_in_a_quiet_cluster() {
+    for (load, is_congested, expected) in [(0, true, 1), (20, true, 0), (20, false, 1)] {
+        let mut cluster = mesh(&[]);
+        (0..load).for_each(|_| cluster.set(2, "load", "x"));
+        cluster.run_for(Duration::from_millis(500));
+        let (now, node) = (cluster.now, &mut cluster.hosts[1].node);
+        let record = Record::new("t", now.wall().0 as u64, b"x");
+        node.handle(Input::Publish { record, publisher: oneshot::channel().0 }, now);
+        let packets = node.submit_with(now.at, |_| is_congested).packets;
+        let copies = packets.iter().filter(|(_, packet)| matches!(packet, Packet::Copies(_)));
+        assert_eq!(copies.count(), expected, "after {load} messages");
     }
 }
 
