@@ -214,7 +214,8 @@ impl Reach {
     /// Answers the members that have asked for a message before it arrived.
     pub(in crate::node) fn on_delivered(&mut self, cx: &mut Context, relay: &Relay, id: RumorId) {
         let all = (id, NodeId(0), 0)..=(id, NodeId(u64::MAX), u64::MAX);
-        for ((_, from, query), key) in Vec::from_iter(self.awaited.extract_if(all, |_, _| true)) {
+        for (id, from, query) in Vec::from_iter(self.awaited.range(all).map(|(&it, _)| it)) {
+            let key = self.awaited.remove(&(id, from, query)).flatten();
             self.on_query(cx, relay, from, query, (id, key));
         }
     }
