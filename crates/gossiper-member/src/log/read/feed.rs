@@ -410,10 +410,12 @@ impl Feed {
         self.synced.and_then(is_renewal) == Some(true)
     }
 
-    /// Whether retention may have removed a selected change after a position.
+    /// Whether retention or the removal of a topic may have taken a selected change after a position.
     fn may_have_lost(&self, index: &Index, after: Position) -> bool {
         let topics = index.narrow(&self.view.selection, after);
-        topics.is_none_or(|topics| topics.iter().any(|(_, topic)| topic.removed.last > after))
+        topics.is_none_or(|topics| {
+            topics.iter().any(|(_, topic)| topic.may_have_dropped_after(after))
+        })
     }
 
     /// Whether the journal has dropped entries that the watcher needs.

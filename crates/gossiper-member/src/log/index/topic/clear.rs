@@ -49,6 +49,12 @@ impl Topic {
         self.clear(version, fx);
     }
 
+    /// Whether a watcher may no longer get a change after this position. A tombstone that outlasts a removal isn't discarded,
+    /// but it [can be spent](Survivors::is_spent), so the watcher only learns of it together with that removal.
+    pub(crate) fn may_have_dropped_after(&self, after: Position) -> bool {
+        self.removed.last > after || self.removal.parts().iter().any(|part| part.position > after)
+    }
+
     /// Discards what the removal covers, now that it has a part with this version.
     fn clear(&mut self, version: Version, fx: &mut Effects<'_>) {
         let Contents { timeline, changes, .. } = &mut **self.contents.get_or_insert_default();
