@@ -276,7 +276,10 @@ for (const isAborted of [false, true]) {
   const state = isAborted ? "was aborted" : "opens";
   test(`closing gives up a hold that ${state} at a hung node`, async (cluster) => {
     const server = createServer().listen(0, "127.0.0.1");
-    cluster.cleanups.push(() => server.close().closeAllConnections());
+    cluster.cleanups.push(() => {
+      server.close();
+      server.closeAllConnections();
+    });
     await once(server, "listening");
     const [url, warnings] = [`http://127.0.0.1:${server.address().port}`, []];
     const onWarning = (warning) => warnings.push(warning);

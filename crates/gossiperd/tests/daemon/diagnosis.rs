@@ -40,7 +40,11 @@ fn a_stop_and_another_secret_are_named_at_both_ends() {
     nodes[1].set_flag("--secret-file", Some(&cluster.path("cluster.key")));
     nodes[1].start();
     nodes[0].api.wait_for_members(2);
-    assert!(wait_for_words(&nodes[0], "b", "in ten minutes")["last_worked_s"].is_null());
+    wait_for_words(&nodes[0], "b", "in ten minutes");
+    // Both nodes have dialed. A handshake that ends late replaces the connection, and the member is down for that moment.
+    wait_until("b counts as working", || {
+        wait_for_words(&nodes[0], "b", "")["last_worked_s"].is_null()
+    });
 }
 
 #[test]
