@@ -284,6 +284,11 @@ impl Timeline {
         !self.passed.is_empty()
     }
 
+    /// Whether such a message lies before a position.
+    pub(crate) fn has_passed_before(&self, position: Position) -> bool {
+        self.passed.back_from(&position).next().is_some()
+    }
+
     fn find_in_runs(&self, position: Position) -> Option<(usize, usize)> {
         self.runs.iter().enumerate().find_map(|(number, run)| {
             Some((number, run.binary_search_by_key(&position, |item| item.position).ok()?))

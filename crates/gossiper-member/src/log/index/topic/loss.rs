@@ -95,6 +95,8 @@ impl Topic {
         let is_implied = !part.upto.is_empty()
             && self.removed.last <= part.position
             && self.first_unpassed() > part.position
+            // Without the note, a start wouldn't know that retention has passed a change that outlasts the removal.
+            && !self.timeline().is_some_and(|it| it.has_passed_before(part.position))
             && self.origins.last_removed().all(|mark| part.upto.covers(mark.id))
             && part.upto.ids().iter().all(came_before);
         !is_implied

@@ -15,14 +15,17 @@ use crate::model::numbers::{Offset, Version};
 use crate::model::ranges::digests_of;
 
 /// In these seeds, a start changes a topic's age twice, removes an overdue message three times, and must remember the idempotency
-/// key of a replaced preview.
-const FOUND: [u64; 6] = [
+/// key of a replaced preview. In the last two, it must remember that retention has passed a tombstone before a topic's removal,
+/// and takes another sample.
+const FOUND: [u64; 8] = [
     17_990_760_760_046,
     17_990_760_760_133,
     17_990_760_760_083,
     17_990_760_760_168,
     17_990_780_001_609,
     17_990_760_760_100,
+    17_991_026_802_903,
+    17_991_026_803_250,
 ];
 
 /// The change that wins each key of a topic, among the messages that the log says its keys reflect.
@@ -181,7 +184,10 @@ fn answers(world: &World) -> BTreeMap<String, String> {
     ask("retained".into(), &log.retained());
     ask("held".into(), &world.writer.held());
     ask("edge".into(), &log.edge());
-    ask("samples".into(), &log.samples());
+    // Any of a topic's oldest messages is a right sample, and a start can sort the late ones into other runs.
+    let (samples, held) = (log.samples(), held(world));
+    assert!(samples.iter().all(|id| held.contains(id)), "the node lacks one of {samples:?}");
+    ask("samples".into(), &Vec::from_iter(samples.iter().map(|id| world.published[id].topic())));
     ask("vouched".into(), &log.covers(&world.vouched));
     for (offset, id) in log.ids_after(Offset::START, usize::MAX) {
         let stored = log.stored(offset).unwrap().unwrap();
