@@ -75,7 +75,7 @@ impl Notices {
         &self.0
     }
 
-    fn last(&self) -> Position {
+    pub(crate) fn last(&self) -> Position {
         self.0.last().copied().unwrap_or_default()
     }
 

@@ -14,7 +14,8 @@ use crate::model::selection::Selection;
 /// The ids in the notices that a subscriber has passed.
 ///
 /// An id stands for all earlier messages of its publisher. So it counts only once the subscriber has nothing left to read
-/// up to its [settled](crate::log::index::losses::Losses::settled) position. Until then, another node can repeat the notice.
+/// up to its [settled](crate::log::index::losses::Losses::settled) position, and up to the log's last notice, which may have
+/// replaced earlier ones. Until then, another node can repeat the notice.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PassedLosses {
     passed: Progress,
@@ -44,7 +45,9 @@ impl PassedLosses {
             self.ahead = lost_in(&index, selection);
             self.ahead.retain(|mark| !self.passed.covers(mark.id));
         }
+        let last_notice = index.losses.latest().last();
         drop(index);
+        self.ahead.iter_mut().for_each(|mark| mark.position = mark.position.max(last_notice));
         let later = self.ahead.iter().map(|mark| mark.position).filter(|&it| it > position).min();
         let upto = match later {
             Some(later) if !has_next => read_upto(log, selection, position, later),

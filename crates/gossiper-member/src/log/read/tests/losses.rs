@@ -4,11 +4,13 @@ use bytes::Bytes;
 
 use super::*;
 use crate::format::meaning::{Draft, MEANINGS, Meaning};
+use crate::log::index::losses::NOTICES_MAX;
 use crate::log::write::previews;
 use crate::log::write::reorder::PATIENCE;
 use crate::log::write::tests::disk;
 use crate::model::guard::finish;
 use crate::model::numbers::Version;
+use crate::model::ranges::{digests_of, stream_of};
 use crate::model::time::Now;
 use crate::store::Store;
 
@@ -389,4 +391,31 @@ fn a_position_does_not_cover_a_loss_while_an_earlier_message_is_on_its_way() {
     add(&mut early, [(id(1, 1), "audit")]);
     let bookmark = read(early.log(), "audit", Some(&bookmark), usize::MAX).1;
     assert_eq!(read(whole.log(), "audit", Some(&bookmark), usize::MAX).0, []);
+}
+
+/// A notice stands for the one right before it, and for those beyond the limit.
+#[test]
+fn a_position_does_not_cover_a_loss_whose_notice_has_moved_behind_it() {
+    let teller = teller(&disk());
+    for (later, topic) in [(1, None), (NOTICES_MAX, Some("beats")), (NOTICES_MAX, Some("other"))] {
+        let mut nodes = [2, 3].map(|seed| open(&disk(), seed));
+        for writer in &mut nodes {
+            add(writer, [(id(2, 1), "beats")]);
+            give_up(writer, range(1, 4), Some(&teller));
+        }
+        for sequence in 1..=later as u64 {
+            add(&mut nodes[0], topic.map(|topic| (id(2, sequence + 1), topic)));
+            let lost = id(3, sequence);
+            let mut attribution = Attribution::default();
+            attribution.streams.insert(stream_of(lost));
+            attribution.topics.named.entry("beats".into()).or_default().advance(lost);
+            nodes[0].missed(Missed { rumors: digests_of([lost]), attribution }, Outlook::Never);
+            nodes[0].commit().unwrap();
+        }
+        for max in 1..=3 {
+            let (mut items, bookmark) = read(nodes[0].log(), "beats", None, max);
+            items.extend(read(nodes[1].log(), "beats", Some(&bookmark), usize::MAX).0);
+            assert!(items.contains(&None), "{later} later losses, {topic:?}: {items:?}");
+        }
+    }
 }

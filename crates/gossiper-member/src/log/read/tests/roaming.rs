@@ -42,7 +42,7 @@ const NODES: u32 = 3;
 const SUBSCRIBERS: u32 = 4;
 const STEPS: u32 = 250;
 /// The seeds that have found a rare case.
-const REGRESSIONS: [u64; 13] = [
+const REGRESSIONS: [u64; 14] = [
     // An acknowledgement must pass no unread message, and must check a stream that its node doesn't know.
     136,
     156,
@@ -61,6 +61,8 @@ const REGRESSIONS: [u64; 13] = [
     17_990_780_000_956,
     // Retention ends a notice that names no topic.
     17_990_780_001_518,
+    // A later notice replaces the one that a subscriber was about to get.
+    17_991_059_551_198,
 ];
 
 /// The features of one run.

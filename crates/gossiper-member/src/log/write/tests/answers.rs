@@ -10,14 +10,17 @@ use gossiper_core::RumorId;
 
 use super::world::{KEYS, TOPICS, World, for_each_world};
 use crate::format::meaning::{Draft, Meaning};
+use crate::log::index::age::Second;
+use crate::log::index::timeline::Timeline;
+use crate::log::index::topic::Topic;
 use crate::log::{Rank, Summary};
 use crate::model::numbers::{Offset, Version};
 use crate::model::ranges::digests_of;
 
 /// In these seeds, a start changes a topic's age twice, removes an overdue message three times, and must remember the idempotency
-/// key of a replaced preview. In the last two, it must remember that retention has passed a tombstone before a topic's removal,
-/// and takes another sample.
-const FOUND: [u64; 8] = [
+/// key of a replaced preview. In the last three, it must remember that retention has passed a tombstone before a topic's removal,
+/// takes another sample, and moves the edge.
+const FOUND: [u64; 9] = [
     17_990_760_760_046,
     17_990_760_760_133,
     17_990_760_760_083,
@@ -26,6 +29,7 @@ const FOUND: [u64; 8] = [
     17_990_760_760_100,
     17_991_026_802_903,
     17_991_026_803_250,
+    17_991_059_553_845,
 ];
 
 /// The change that wins each key of a topic, among the messages that the log says its keys reflect.
@@ -175,6 +179,14 @@ fn is_overdue(world: &World, id: RumorId) -> bool {
     world.age(id) > world.retention().age && !may_be_previous
 }
 
+/// The times from which retention counts the ages of a topic's messages, and the messages at its edge.
+fn edge(world: &World, topic: &str) -> (Vec<Second>, Vec<RumorId>) {
+    let edge = world.log().edge().into_iter().filter(|it| &*it.1 == topic).map(|it| it.0).collect();
+    let index = world.log().lock();
+    let runs = index.topics.get(topic).and_then(Topic::timeline).map_or(&[][..], Timeline::runs);
+    (runs.iter().flatten().map(|item| item.time).collect(), edge)
+}
+
 /// The answers that a restart must not change, by question.
 fn answers(world: &World) -> BTreeMap<String, String> {
     let (log, now, mut all) = (world.log(), world.now(), BTreeMap::new());
@@ -183,7 +195,6 @@ fn answers(world: &World) -> BTreeMap<String, String> {
     ask("usage".into(), &log.usage());
     ask("retained".into(), &log.retained());
     ask("held".into(), &world.writer.held());
-    ask("edge".into(), &log.edge());
     // Any of a topic's oldest messages is a right sample, and a start can sort the late ones into other runs.
     let (samples, held) = (log.samples(), held(world));
     assert!(samples.iter().all(|id| held.contains(id)), "the node lacks one of {samples:?}");
@@ -230,11 +241,17 @@ fn play(mut world: World) {
         world.tick();
         if world.random.chance(2) {
             let (mut before, held_before) = (answers(&world), held(&world));
+            let mut edges = TOPICS.map(|topic| edge(&world, topic));
             world.restart(false);
             let removed = &held_before - &held(&world);
             if !removed.is_empty() && removed.iter().all(|&id| is_overdue(&world, id)) {
-                before = answers(&world);
+                (before, edges) = (answers(&world), TOPICS.map(|topic| edge(&world, topic)));
                 world.restart(false);
+            }
+            // The edge follows from the ages, which a start recomputes.
+            for (topic, before) in iter::zip(TOPICS, edges) {
+                let after = edge(&world, topic);
+                assert!(after.0 != before.0 || after.1 == before.1, "{before:?} is now {after:?}");
             }
             let after = answers(&world);
             for question in BTreeSet::from_iter(before.keys().chain(after.keys())) {
