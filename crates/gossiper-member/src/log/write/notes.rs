@@ -130,6 +130,9 @@ impl Writer {
         }
         let gap = |(after, at)| Gap { after, closed_at: (at != Position::END).then_some(at) };
         let gaps = self.note(GAPS).map_or(Vec::new(), |gaps| decode_ids(gaps).map(gap).collect());
+        for gap in gaps.iter().filter(|gap| gap.closed_at.is_none()) {
+            self.order.restore_gap(gap.after);
+        }
         self.log.lock().losses.gaps = Gaps::load(gaps);
         self.newest = self.newest.max(Position(self.number(NEWEST)?.unwrap_or(0)));
         self.load_losses()?;

@@ -63,6 +63,8 @@ struct Stream {
     skipped: Ranges,
     /// Nothing waits for the messages up to this one.
     settled: u64,
+    /// The messages up to this one may have been visible before the start, although earlier ones are missing.
+    maybe_shown: u64,
 }
 
 /// A message that may have to stay hidden.
@@ -269,9 +271,9 @@ impl ReorderBuffer {
     /// For each publisher, the last message before the first one that is missing although later ones
     /// are visible. `previous` says which message a stream follows.
     pub fn gaps(&self, previous: impl Fn(StreamId) -> Option<Previous>) -> Vec<RumorId> {
-        let shown = self.streams.iter().filter(|(_, stream)| stream.settled > 0);
-        let passed = shown.flat_map(|(&id, stream)| {
-            let own = Previous { incarnation: id.1, sequence: stream.settled };
+        let shown = self.streams.iter().map(|(&id, it)| (id, it.settled.max(it.maybe_shown)));
+        let passed = shown.filter(|&(_, sequence)| sequence > 0).flat_map(|(id, sequence)| {
+            let own = Previous { incarnation: id.1, sequence };
             previous(id).into_iter().chain([own]).map(move |passed| (id.0, passed))
         });
         let gaps = passed.filter_map(|(origin, last)| self.gap_before(origin, last, &previous));
@@ -367,6 +369,14 @@ impl ReorderBuffer {
             }
         }
         Ok(())
+    }
+
+    /// After a restart: the [gap](Self::gaps) after this message was open. It stays so, even if the log has discarded all
+    /// messages behind it.
+    pub fn restore_gap(&mut self, after: RumorId) {
+        for (_, stream) in self.streams.range_mut(stream_of(after)..=(after.origin, u64::MAX)) {
+            stream.maybe_shown = stream.held.0.last().map_or(0, |range| range.1);
+        }
     }
 
     /// A message is visible, whatever is missing before it.

@@ -93,6 +93,7 @@ impl Topic {
                 || id.origin == own.origin && id < own
         };
         let is_implied = !part.upto.is_empty()
+            && self.removed.last > Position::START
             && self.removed.last <= part.position
             && self.first_unpassed() > part.position
             // Without the note, a start wouldn't know that retention has passed a change that outlasts the removal.

@@ -42,7 +42,7 @@ const NODES: u32 = 3;
 const SUBSCRIBERS: u32 = 4;
 const STEPS: u32 = 250;
 /// The seeds that have found a rare case.
-const REGRESSIONS: [u64; 14] = [
+const REGRESSIONS: [u64; 16] = [
     // An acknowledgement must pass no unread message, and must check a stream that its node doesn't know.
     136,
     156,
@@ -63,6 +63,9 @@ const REGRESSIONS: [u64; 14] = [
     17_990_780_001_518,
     // A later notice replaces the one that a subscriber was about to get.
     17_991_059_551_198,
+    // A restart closes a gap behind which all messages have expired, or takes two removals for a loss.
+    17_991_198_470_137,
+    17_991_198_470_939,
 ];
 
 /// The features of one run.
@@ -349,6 +352,7 @@ impl Run {
         for _ in 0..2 {
             Subscriber::new(place, true, random).read(usize::MAX, true, place);
         }
+        place.node.check_gaps(place.publishers);
         place.node.check_attributions(place.publishers, random);
         let (log, mut kept) = (place.node.log(), BTreeMap::new());
         for (fate, message) in iter::zip(&place.node.fates, &place.publishers.all) {

@@ -68,6 +68,21 @@ impl Node {
         matches!(self.fates[message], Fate::Missing | Fate::Skipped)
     }
 
+    /// A bookmark must stop before each missing message that a later one of its publisher has overtaken.
+    pub(super) fn check_gaps(&self, publishers: &Publishers) {
+        let (index, mut shown) = (self.log().lock(), Progress::default());
+        for (at, message) in publishers.all.iter().enumerate().rev() {
+            if matches!(self.fates[at], Fate::Kept(_) | Fate::Discarded) {
+                shown.advance(message.id);
+            } else if self.lacks(at) && shown.covers(message.id) && !message.is_forgotten {
+                let mut open = index.losses.gaps.all().iter().filter(|it| it.closed_at.is_none());
+                let id = message.id;
+                let has_gap = open.any(|gap| gap.after.origin == id.origin && gap.after < id);
+                assert!(has_gap, "no gap is open for message {at}");
+            }
+        }
+    }
+
     pub(super) fn blame(&mut self, message: usize, blame: Blame) {
         let known = self.blames.entry(message).or_insert(blame);
         *known = blame.max(*known);
