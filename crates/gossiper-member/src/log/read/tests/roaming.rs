@@ -42,7 +42,7 @@ const NODES: u32 = 3;
 const SUBSCRIBERS: u32 = 4;
 const STEPS: u32 = 250;
 /// The seeds that have found a rare case.
-const REGRESSIONS: [u64; 16] = [
+const REGRESSIONS: [u64; 19] = [
     // An acknowledgement must pass no unread message, and must check a stream that its node doesn't know.
     136,
     156,
@@ -64,8 +64,12 @@ const REGRESSIONS: [u64; 16] = [
     // A later notice replaces the one that a subscriber was about to get.
     17_991_059_551_198,
     // A restart closes a gap behind which all messages have expired, or takes two removals for a loss.
+    1_967,
     17_991_198_470_137,
     17_991_198_470_939,
+    // A node loses the first messages of a publisher, and doesn't know the later stream that a subscriber has read.
+    3_347,
+    3_573,
 ];
 
 /// The features of one run.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use gossiper_core::{NodeId, RumorId};
+
 use super::super::take;
 use super::Mix;
 use super::nodes::{Blame, Fate, Node};
@@ -12,6 +14,7 @@ use crate::model::guard::Guard;
 use crate::model::numbers::Position;
 use crate::model::progress::Progress;
 use crate::model::random::Random;
+use crate::model::ranges::stream_of;
 use crate::model::selection::Selection;
 use crate::model::sleep::Sleep;
 
@@ -44,6 +47,8 @@ pub(super) struct Subscriber {
     passed: Progress,
     /// The same when it last resumed.
     brought: Progress,
+    /// The publishers of which this node knew nothing when the subscriber came to it.
+    strangers: BTreeSet<NodeId>,
     got: BTreeSet<usize>,
     /// The messages that were skipped when it got a notice. It must still get them where they are.
     delayed: BTreeSet<usize>,
@@ -75,6 +80,7 @@ impl Subscriber {
             has_moved: false,
             passed: Progress::default(),
             brought: Progress::default(),
+            strangers: BTreeSet::new(),
             got,
             delayed,
             forgiven,
@@ -138,6 +144,9 @@ impl Subscriber {
         self.brought = self.passed.clone();
         if self.node != place.number {
             (self.has_moved, self.settled) = (true, BTreeSet::new());
+            let origins = self.brought.ids().iter().map(|id| id.origin);
+            self.strangers =
+                origins.filter(|&it| !has_heard(place, |id| id.origin == it)).collect();
         }
         (self.node, self.waiting, self.warned) = (place.number, None, Vec::new());
         (self.history_end, self.live_after) = (Some(place.node.log().end().1), Position::START);
@@ -245,9 +254,21 @@ impl Subscriber {
             };
             is_concerned
                 && match self.has_moved {
-                    true => !self.brought.covers(message.id) || !self.is_named(at, place),
+                    true => !self.has_brought(message.id, place) || !self.is_named(at, place),
                     false => !self.got.contains(&at) && !self.settled.contains(&at),
                 }
+        })
+    }
+
+    /// Whether the node can tell that the subscriber is past a message. A later stream may hide a fork, and the node asks its
+    /// peers about that only if it knows the publisher when the subscriber comes.
+    fn has_brought(&self, id: RumorId, place: Place<'_>) -> bool {
+        self.brought.last_of(id.origin).is_some_and(|last| {
+            let is_in_doubt = self.strangers.contains(&id.origin)
+                && !has_heard(place, |it| {
+                    it.origin == id.origin && stream_of(it) >= stream_of(last)
+                });
+            id <= last && !is_in_doubt
         })
     }
 
@@ -314,6 +335,12 @@ impl Subscriber {
             assert_eq!(rest(open(Bookmark { read: None, ..bookmark })), expected, "the position");
         }
     }
+}
+
+/// Whether the node has got or missed one of these messages.
+fn has_heard(place: Place<'_>, is_meant: impl Fn(RumorId) -> bool) -> bool {
+    let mut all = place.node.fates.iter().zip(&place.publishers.all);
+    all.any(|(&fate, message)| fate != Fate::Missing && is_meant(message.id))
 }
 
 fn is_gone(fate: Fate) -> bool {
