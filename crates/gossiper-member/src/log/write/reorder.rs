@@ -285,8 +285,8 @@ impl ReorderBuffer {
 
     /// The last message before those that are missing up to `last`, if any is.
     ///
-    /// If a whole stream is missing, the gap can begin in an earlier one. For example, a publisher restarts twice, and only
-    /// its third stream arrives.
+    /// If a whole stream is missing or hidden, the gap can begin in an earlier one. For example, a publisher restarts twice, and
+    /// only its third stream arrives.
     fn gap_before(
         &self,
         origin: NodeId,
@@ -297,11 +297,11 @@ impl ReorderBuffer {
         loop {
             let Previous { incarnation, sequence } = last;
             let held = self.streams.get(&(origin, incarnation)).map_or(0, Stream::held_upto);
-            if held >= sequence {
-                return gap;
+            let id = |sequence| RumorId { origin, incarnation, sequence };
+            if held < sequence {
+                gap = Some(id(held));
             }
-            gap = Some(RumorId { origin, incarnation, sequence: held });
-            if held > 0 {
+            if sequence == 0 || held > 0 && !self.is_hidden(id(1)) {
                 return gap;
             }
             // Without its source, the stream may follow any later message of the last stream that the node knows.

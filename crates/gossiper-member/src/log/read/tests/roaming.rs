@@ -42,7 +42,7 @@ const NODES: u32 = 3;
 const SUBSCRIBERS: u32 = 4;
 const STEPS: u32 = 250;
 /// The seeds that have found a rare case.
-const REGRESSIONS: [u64; 19] = [
+const REGRESSIONS: [u64; 23] = [
     // An acknowledgement must pass no unread message, and must check a stream that its node doesn't know.
     136,
     156,
@@ -50,7 +50,8 @@ const REGRESSIONS: [u64; 19] = [
     574,
     742,
     815,
-    // A gap begins in an earlier stream than the one that is missing as a whole.
+    // A gap begins in an earlier stream than the one that is missing or hidden as a whole.
+    106_821,
     17_990_780_000_430,
     17_990_780_000_497,
     // A subscriber takes its bookmark only after further losses.
@@ -70,6 +71,10 @@ const REGRESSIONS: [u64; 19] = [
     // A node loses the first messages of a publisher, and doesn't know the later stream that a subscriber has read.
     3_347,
     3_573,
+    // A subscriber changes nodes after retention has taken a value that lay in front of its notice.
+    202_327,
+    206_703,
+    209_955,
 ];
 
 /// The features of one run.

@@ -155,6 +155,8 @@ impl Subscriber {
     /// Reads up to `max` items. `has_resumed` says that the log is as it was when the cursor began.
     pub(super) fn read(&mut self, max: usize, has_resumed: bool, place: Place<'_>) {
         self.excuse_retired(place);
+        self.forgiven
+            .extend(self.warned.iter().filter(|&&at| place.node.fates[at] == Fate::Discarded));
         let is_asleep = self.waiting.take().is_some_and(|mut it| it.lasts());
         let (log, mut count, mut guard) = (place.node.log(), 0, Guard::default());
         while count < max {
@@ -209,9 +211,6 @@ impl Subscriber {
         assert!(is_fine, "message {at} comes again");
         let mut earlier = publishers.of(message.id.origin).take_while(|&it| it < at);
         let omitted = earlier.find(|&it| {
-            if place.node.fates[it] == Fate::Discarded && self.warned.contains(&it) {
-                self.forgiven.insert(it);
-            }
             self.wants(it, place) && !publishers.all[it].is_forgotten && !self.knows_of(it)
         });
         let is_in_order = omitted.is_none() || mix.is_stormy || message.is_forgotten;
