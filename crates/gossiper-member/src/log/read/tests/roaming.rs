@@ -42,7 +42,7 @@ const NODES: u32 = 3;
 const SUBSCRIBERS: u32 = 4;
 const STEPS: u32 = 250;
 /// The seeds that have found a rare case.
-const REGRESSIONS: [u64; 23] = [
+const REGRESSIONS: [u64; 25] = [
     // An acknowledgement must pass no unread message, and must check a stream that its node doesn't know.
     136,
     156,
@@ -75,6 +75,10 @@ const REGRESSIONS: [u64; 23] = [
     202_327,
     206_703,
     209_955,
+    // The log ends with a notice of messages that the subscriber has passed elsewhere.
+    319_893,
+    // A restart ends the notice of a forgotten message.
+    304_681,
 ];
 
 /// The features of one run.
@@ -309,8 +313,11 @@ impl Run {
         let (fates, before) = (self.nodes[node].fates.clone(), notices(&self.nodes[node]));
         self.nodes[node].restart(is_crash, &mut self.random, self.now);
         self.nodes[node].settle(&mut self.publishers);
-        // A start applies retention. If that discards messages, new notices are right.
-        if !is_crash && self.nodes[node].fates == fates {
+        // A start applies retention. If that discards messages, new notices are right. And no later message waits for one that
+        // its publisher has forgotten, so a start may end the notice that awaits it.
+        let awaits_forgotten = iter::zip(&fates, &self.publishers.all)
+            .any(|(&fate, message)| fate == Fate::Skipped && message.is_forgotten);
+        if !is_crash && !awaits_forgotten && self.nodes[node].fates == fates {
             assert_eq!(notices(&self.nodes[node]), before, "a restart changes the notices");
         }
         for (number, bookmark) in bookmarks {
