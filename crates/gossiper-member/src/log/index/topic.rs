@@ -117,7 +117,7 @@ pub(crate) struct Effects<'a> {
     pub(super) listed_previous: Option<&'a PreviousValues>,
     pub(super) topic: &'a Arc<str>,
     pub(super) now: LogTime,
-    /// The end of the log.
+    /// The end of the log, or the position before the message that is becoming visible.
     pub(super) end: Position,
     pub(super) touched: Touched,
     /// Whether a TTL has ended.

@@ -141,6 +141,8 @@ pub(crate) struct Feed {
     within: Option<Arc<str>>,
     /// The mark only moves while `wanted` and `ready` are empty. It is `None` while the feed lists all ended keys.
     mark: Option<Mark>,
+    /// How far it moves next. It stays before the journal's next entry, which can stand for a message that arrived expired.
+    handled: Position,
     wanted: VecDeque<Wanted>,
     ready: VecDeque<Yield>,
     /// Where the open run ends.
@@ -188,6 +190,7 @@ impl Feed {
             serial,
             within: None,
             mark: if is_new { Some(begin) } else { old_mark },
+            handled: begin.position,
             wanted: VecDeque::new(),
             ready: if is_new { VecDeque::new() } else { [Yield::Restarted].into() },
             run: None,
@@ -255,7 +258,7 @@ impl Feed {
                 free_if_drained(&mut self.ready);
                 let is_through = self.ready.is_empty() && self.wanted.is_empty();
                 if let (true, Phase::Live, Some(mark)) = (is_through, &self.phase, &mut self.mark) {
-                    mark.position = self.after;
+                    mark.position = self.handled;
                 }
                 return Step::Yield(next);
             }
@@ -337,9 +340,11 @@ impl Feed {
         }
         self.serial = self.serial.max(index.journal.first());
         let now = index.journal.complete_until(now);
-        let time = index.journal.get(self.serial).map_or(now, |entry| entry.complete_until);
+        let next = index.journal.get(self.serial);
         if self.ready.is_empty() {
-            self.mark = Some(Mark { position: before, time });
+            let position = next.map_or(before, |entry| entry.end.min(before));
+            self.mark =
+                Some(Mark { position, time: next.map_or(now, |entry| entry.complete_until) });
         }
         // Only a look that finds nothing new shows that the run is complete.
         let (run, held) = (self.run.take(), self.ready.len());
@@ -358,6 +363,8 @@ impl Feed {
             self.wanted.push_back(Wanted::Change(position));
             self.after = position;
         }
+        self.handled =
+            index.journal.get(self.serial).map_or(self.after, |it| it.end.min(self.after));
         self.take_repaired(&index);
         let has_news = self.run.is_some() || !self.wanted.is_empty() || self.ready.len() > held;
         if bound < Position::END || has_news {

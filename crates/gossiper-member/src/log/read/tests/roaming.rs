@@ -313,11 +313,14 @@ impl Run {
         let (fates, before) = (self.nodes[node].fates.clone(), notices(&self.nodes[node]));
         self.nodes[node].restart(is_crash, &mut self.random, self.now);
         self.nodes[node].settle(&mut self.publishers);
-        // A start applies retention. If that discards messages, new notices are right. And no later message waits for one that
-        // its publisher has forgotten, so a start may end the notice that awaits it.
-        let awaits_forgotten = iter::zip(&fates, &self.publishers.all)
-            .any(|(&fate, message)| fate == Fate::Skipped && message.is_forgotten);
-        if !is_crash && !awaits_forgotten && self.nodes[node].fates == fates {
+        // No later message waits for one that its publisher has forgotten, so nothing on the disk says that it was skipped.
+        for (fate, message) in iter::zip(&mut self.nodes[node].fates, &self.publishers.all) {
+            if *fate == Fate::Skipped && message.is_forgotten {
+                *fate = Fate::Missing;
+            }
+        }
+        // A start applies retention. If that discards messages, new notices are right.
+        if !is_crash && self.nodes[node].fates == fates {
             assert_eq!(notices(&self.nodes[node]), before, "a restart changes the notices");
         }
         for (number, bookmark) in bookmarks {

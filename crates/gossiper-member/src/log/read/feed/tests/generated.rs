@@ -17,7 +17,7 @@ use crate::model::sleep::Sleep;
 const PATTERNS: [&[&str]; 6] = [&["t.b"], &["t.a"], &[">"], &["t.*"], &["t", "t.b"], &["*.b", "a"]];
 
 /// The seeds that have found a rare case.
-const REGRESSIONS: [u64; 5] = [
+const REGRESSIONS: [u64; 6] = [
     // Retention removes all changes that a stalled watcher hasn't read, and two keys expire in another order.
     17_990_760_760_333,
     // A value expires and loses its payload while the host reads it.
@@ -27,6 +27,8 @@ const REGRESSIONS: [u64; 5] = [
     17_990_780_001_606,
     // The removal of a topic covers the first of two tombstones that the watcher hasn't read, and both outlast it.
     17_991_026_800_577,
+    // A value arrives expired, in one batch with later changes, and the watcher resumes after those.
+    17_991_209_412_470,
 ];
 
 struct Watcher {
