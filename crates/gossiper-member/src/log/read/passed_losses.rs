@@ -4,11 +4,12 @@
 //! ever name that publisher, and each other new node would give a subscriber its own notice at every failover.
 
 use super::notices::lost_in;
-use super::scan::View;
+use super::scan::{View, Wants};
 use crate::log::Log;
 use crate::log::index::origins::Mark;
 use crate::model::numbers::Position;
 use crate::model::progress::Progress;
+use crate::model::selection::Selection;
 
 /// The ids in the notices that a subscriber has passed.
 ///
@@ -38,18 +39,22 @@ impl PassedLosses {
         position: Position,
         has_next: bool,
     ) -> &Progress {
-        let index = log.lock();
+        let (index, selection) = (log.lock(), &view.selection);
         if self.revision != index.losses.settled_revision() {
             self.revision = index.losses.settled_revision();
-            self.ahead = lost_in(&index, &view.selection);
+            self.ahead = lost_in(&index, selection);
             self.ahead.retain(|mark| !self.passed.covers(mark.id));
         }
         let last_notice = index.losses.latest().last();
         drop(index);
-        self.ahead.iter_mut().for_each(|mark| mark.position = mark.position.max(last_notice));
+        let has_more =
+            || has_next || log.seek(view, &mut { position }).is_some_and(|it| it <= last_notice);
+        if self.ahead.is_empty() || position < last_notice && has_more() {
+            return &self.passed;
+        }
         let later = self.ahead.iter().map(|mark| mark.position).filter(|&it| it > position).min();
         let upto = match later {
-            Some(later) if !has_next => read_upto(log, view, position, later),
+            Some(later) if !has_next => read_upto(log, selection, position, later),
             _ => position,
         };
         let passed = self.ahead.extract_if(.., |mark| mark.position <= upto);
@@ -58,11 +63,11 @@ impl PassedLosses {
     }
 }
 
-/// The last position before the subscriber's next message or notice, if that is at least `wanted`. Otherwise, `position`.
-fn read_upto(log: &Log, view: &View, position: Position, wanted: Position) -> Position {
-    let newest = log.end().1;
-    let upto = log.seek(view, &mut { position }).map_or(newest, Position::previous);
+/// The last position before the selection's next message or notice, if that is at least `wanted`. Otherwise, `position`.
+fn read_upto(log: &Log, selection: &Selection, position: Position, wanted: Position) -> Position {
+    let (view, newest) = (View::new(selection.clone(), Wants::All), log.end().1);
+    let upto = log.seek(&view, &mut { position }).map_or(newest, Position::previous);
     // A notice about removed messages lies at their end, so they may lie in front of `upto`.
-    let is_clear = upto >= wanted && !log.has_notice_of_removed(view, position);
+    let is_clear = upto >= wanted && !log.has_notice_of_removed(&view, position);
     if is_clear { upto } else { position }
 }

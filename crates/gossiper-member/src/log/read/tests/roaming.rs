@@ -42,7 +42,7 @@ const NODES: u32 = 3;
 const SUBSCRIBERS: u32 = 4;
 const STEPS: u32 = 250;
 /// The seeds that have found a rare case.
-const REGRESSIONS: [u64; 25] = [
+const REGRESSIONS: [u64; 27] = [
     // An acknowledgement must pass no unread message, and must check a stream that its node doesn't know.
     136,
     156,
@@ -77,6 +77,8 @@ const REGRESSIONS: [u64; 25] = [
     209_955,
     // The log ends with a notice of messages that the subscriber has passed elsewhere.
     319_893,
+    403_652,
+    408_897,
     // A restart ends the notice of a forgotten message.
     304_681,
 ];
