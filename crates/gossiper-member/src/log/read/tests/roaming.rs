@@ -42,7 +42,7 @@ const NODES: u32 = 3;
 const SUBSCRIBERS: u32 = 4;
 const STEPS: u32 = 250;
 /// The seeds that have found a rare case.
-const REGRESSIONS: [u64; 27] = [
+const REGRESSIONS: [u64; 28] = [
     // An acknowledgement must pass no unread message, and must check a stream that its node doesn't know.
     136,
     156,
@@ -78,6 +78,7 @@ const REGRESSIONS: [u64; 27] = [
     // The log ends with a notice of messages that the subscriber has passed elsewhere.
     319_893,
     403_652,
+    406_705,
     408_897,
     // A restart ends the notice of a forgotten message.
     304_681,

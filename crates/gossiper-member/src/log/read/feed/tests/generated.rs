@@ -17,7 +17,7 @@ use crate::model::sleep::Sleep;
 const PATTERNS: [&[&str]; 6] = [&["t.b"], &["t.a"], &[">"], &["t.*"], &["t", "t.b"], &["*.b", "a"]];
 
 /// The seeds that have found a rare case.
-const REGRESSIONS: [u64; 6] = [
+const REGRESSIONS: [u64; 7] = [
     // Retention removes all changes that a stalled watcher hasn't read, and two keys expire in another order.
     17_990_760_760_333,
     // A value expires and loses its payload while the host reads it.
@@ -29,6 +29,8 @@ const REGRESSIONS: [u64; 6] = [
     17_991_026_800_577,
     // A value arrives expired, in one batch with later changes, and the watcher resumes after those.
     17_991_209_412_470,
+    // The removal of a topic covers a tombstone that the watcher hasn't read, and the watcher resumes before that removal.
+    453_760,
 ];
 
 struct Watcher {
