@@ -78,6 +78,8 @@ struct Promises {
     last: u64,
     note: u64,
     note_synced: u64,
+    /// The highest value whose sync has failed. A power failure can bring it back, until a later entry is synced.
+    note_failed: u64,
 }
 
 impl Promises {
@@ -93,7 +95,7 @@ impl Promises {
         }
         let note = |name| store.note(name).map(|value| id(value));
         let count = note("count").unwrap_or(0);
-        assert!((self.note_synced..=self.note).contains(&count), "{count}");
+        assert!((self.note_synced..=self.note.max(self.note_failed)).contains(&count), "{count}");
         // It is set after `count`, and removed when that is even.
         let odd = note("odd");
         assert!(odd.is_none() || odd == Some(count - 1 + count % 2), "{odd:?} with {count}");
@@ -135,10 +137,14 @@ impl Promises {
             }
             if store.sync().is_ok() {
                 group.retain(|id| !added.contains_key(id));
+                if !added.is_empty() {
+                    self.note_failed = 0;
+                }
                 self.kept.extend(added.keys());
                 locations.extend(added);
                 self.note_synced = self.note;
             } else {
+                self.note_failed = self.note_failed.max(self.note);
                 added.into_values().for_each(|location| store.forget(location));
             }
         }
@@ -224,7 +230,7 @@ fn check_incomplete_copy(disk: &Faulty, locations: &BTreeMap<u64, Location>, ran
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_nothing_that_was_synced_is_lost_in_the_first_seeds() {
-    for_seeds((0..20).chain([17_990_780_000_238, 17_990_780_001_424]), play);
+    for_seeds((0..20).chain([17_990_780_000_238, 17_990_780_001_424, 17_991_209_412_266]), play);
 }
 
 /// Each run plays other seeds.
