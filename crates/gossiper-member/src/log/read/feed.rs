@@ -139,7 +139,7 @@ pub(crate) struct Feed {
     serial: Serial,
     /// If the journal entry `serial` clears many keys, the last of those keys that the feed has handled.
     within: Option<Arc<str>>,
-    /// The mark only moves while `wanted` and `ready` are empty, and no run is open. It is `None` while the feed lists all ended keys.
+    /// The mark only moves while `wanted` and `ready` are empty. It is `None` while the feed lists all ended keys.
     mark: Option<Mark>,
     /// How far it moves next. It stays before the journal's next entry, which can stand for a message that arrived expired.
     handled: Position,
@@ -341,7 +341,7 @@ impl Feed {
         self.serial = self.serial.max(index.journal.first());
         let now = index.journal.complete_until(now);
         let next = index.journal.get(self.serial);
-        if self.ready.is_empty() && self.run.is_none() {
+        if self.ready.is_empty() {
             let position = next.map_or(before, |entry| entry.end.min(before));
             self.mark =
                 Some(Mark { position, time: next.map_or(now, |entry| entry.complete_until) });

@@ -146,8 +146,9 @@ impl Listing {
                         .iter()
                         .flat_map(|it| it.tombstones(start_of(prefix, after.as_deref())))
                         .take_while(|(key, _)| key.starts_with(prefix));
+                    let is_outdated = self.is_before_removal(index, &topic);
                     let last = walk(all, budget, |key, tombstone, budget| {
-                        if self.is_news(tombstone, index) {
+                        if is_outdated || self.is_news(tombstone, index) {
                             let ending = tombstone.ending(&index.messages);
                             ended.push_back(Yield::Ended {
                                 topic: topic.clone(),
@@ -239,6 +240,13 @@ impl Listing {
             Some((guess, _)) => !guess.has_end(tombstone, index),
             None => self.mark.is_none_or(|mark| mark.precedes(tombstone)),
         }
+    }
+
+    /// Whether the watcher has missed a removal of the topic. A feed skips the tombstones that a removal covers, and only
+    /// learns of them with that removal, so the mark says nothing about those.
+    fn is_before_removal(&self, index: &Index, topic: &str) -> bool {
+        let parts = index.topics.get(topic).map_or(&[][..], |it| it.removal().parts());
+        self.mark.is_some_and(|mark| parts.iter().any(|part| part.position > mark.position))
     }
 
     fn is_needed(&self, value: &Value, index: &Index) -> bool {

@@ -42,7 +42,7 @@ const NODES: u32 = 3;
 const SUBSCRIBERS: u32 = 4;
 const STEPS: u32 = 250;
 /// The seeds that have found a rare case.
-const REGRESSIONS: [u64; 28] = [
+const REGRESSIONS: [u64; 29] = [
     // An acknowledgement must pass no unread message, and must check a stream that its node doesn't know.
     136,
     156,
@@ -82,6 +82,8 @@ const REGRESSIONS: [u64; 28] = [
     408_897,
     // A restart ends the notice of a forgotten message.
     304_681,
+    // After a restart, only a bookmark's ids say which removed messages it has passed, and those stop at a gap.
+    506_428,
 ];
 
 /// The features of one run.

@@ -17,7 +17,7 @@ use crate::model::sleep::Sleep;
 const PATTERNS: [&[&str]; 6] = [&["t.b"], &["t.a"], &[">"], &["t.*"], &["t", "t.b"], &["*.b", "a"]];
 
 /// The seeds that have found a rare case.
-const REGRESSIONS: [u64; 7] = [
+const REGRESSIONS: [u64; 10] = [
     // Retention removes all changes that a stalled watcher hasn't read, and two keys expire in another order.
     17_990_760_760_333,
     // A value expires and loses its payload while the host reads it.
@@ -31,6 +31,9 @@ const REGRESSIONS: [u64; 7] = [
     17_991_209_412_470,
     // The removal of a topic covers a tombstone that the watcher hasn't read, and the watcher resumes before that removal.
     453_760,
+    506_943,
+    520_432,
+    565_208,
 ];
 
 struct Watcher {

@@ -50,6 +50,7 @@ pub(super) struct Node {
     pub(super) skipped: BTreeSet<usize>,
     /// How often it has stopped waiting.
     pub(super) misses: usize,
+    pub(super) has_restarted: bool,
 }
 
 impl Node {
@@ -57,7 +58,7 @@ impl Node {
         let disk = Faulty::new(random.bits().into(), usize::MAX);
         let writer = open(&disk, &retentions, random, now);
         let (fates, blames, skipped) = Default::default();
-        Self { writer, disk, retentions, fates, blames, skipped, misses: 0 }
+        Self { writer, disk, retentions, fates, blames, skipped, misses: 0, has_restarted: false }
     }
 
     pub(super) fn log(&self) -> &Log {
@@ -118,7 +119,7 @@ impl Node {
         if is_crash {
             self.disk.lose_power();
         }
-        self.writer = open(&self.disk, &self.retentions, random, now);
+        (self.writer, self.has_restarted) = (open(&self.disk, &self.retentions, random, now), true);
     }
 
     /// Asks the node for the topics of messages that it no longer has, a few at a time. Returns how many it has explained.

@@ -254,6 +254,7 @@ impl Subscriber {
             is_concerned
                 && match self.has_moved {
                     true => !self.has_brought(message.id, place) || !self.is_named(at, place),
+                    false if is_dateless(at, place) && !self.is_named(at, place) => true,
                     false => !self.got.contains(&at) && !self.settled.contains(&at),
                 }
         })
@@ -334,6 +335,15 @@ impl Subscriber {
             assert_eq!(rest(open(Bookmark { read: None, ..bookmark })), expected, "the position");
         }
     }
+}
+
+/// Whether the node may only know that this message came before a removal of its topic, as after a restart.
+fn is_dateless(at: usize, Place { publishers, node, .. }: Place<'_>) -> bool {
+    let mut later = node.fates.iter().zip(&publishers.all).skip(at);
+    let topic = publishers.all[at].topic;
+    node.has_restarted
+        && later
+            .any(|(fate, it)| it.is_removal && it.topic == topic && matches!(fate, Fate::Kept(_)))
 }
 
 /// Whether the node has got or missed one of these messages.
