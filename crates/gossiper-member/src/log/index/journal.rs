@@ -57,8 +57,10 @@ pub(crate) struct Logged {
     pub(crate) time: LogTime,
     /// See [`Journal::complete_until`].
     pub(crate) complete_until: LogTime,
-    /// The end of the log before the event. A watcher gets the messages up to there first.
+    /// The end of the log at that time. A watcher gets the messages up to there first.
     pub(crate) end: Position,
+    /// The last position before the event. It is lower than `end` if a message of a batch has caused the event.
+    pub(crate) before: Position,
     pub(crate) topic: Arc<str>,
     pub(crate) event: Event,
 }

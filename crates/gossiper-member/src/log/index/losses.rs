@@ -241,6 +241,12 @@ impl Losses {
         self.settled_revision += 1;
     }
 
+    /// Whether a topic may have missed this message, or a later one of its publisher.
+    pub(crate) fn may_have_missed(&self, id: RumorId, topic: &str) -> bool {
+        let named = self.topics.get(topic).map(|it| &it.lost);
+        named.into_iter().chain([&self.crowd.lost, &self.unattributed]).any(|lost| lost.covers(id))
+    }
+
     /// Whether a notice waits for this message.
     pub(crate) fn awaits(&self, id: RumorId) -> bool {
         self.broad.all().iter().any(|it| it.awaits(id))

@@ -321,7 +321,7 @@ impl Log {
                 for entry @ &Entry { offset, position, id, ref record } in run {
                     let position = position.expect("a run is all visible, or all hidden");
                     fx.messages.show(offset, position);
-                    fx.end = position.previous();
+                    fx.before = position.previous();
                     let (bytes, published) = (record.as_bytes().len() as u32, record.published());
                     let ahead_ms = sources.on_message(stream_of(id), published, times.now);
                     let meaning = record.meaning();

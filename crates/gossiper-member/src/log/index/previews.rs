@@ -318,7 +318,7 @@ impl Log {
             index.newest = index.newest.max(position);
             let has_expired = index.change_topic(&name, times.now, |topic, effects| {
                 for shown in run {
-                    effects.end = shown.position.previous();
+                    effects.before = shown.position.previous();
                     topic.preview(shown, times, effects);
                 }
             });

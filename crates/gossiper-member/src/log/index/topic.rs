@@ -117,8 +117,10 @@ pub(crate) struct Effects<'a> {
     pub(super) listed_previous: Option<&'a PreviousValues>,
     pub(super) topic: &'a Arc<str>,
     pub(super) now: LogTime,
-    /// The end of the log, or the position before the message that is becoming visible.
+    /// The end of the log.
     pub(super) end: Position,
+    /// The same, or the position before the message that is becoming visible.
+    pub(super) before: Position,
     pub(super) touched: Touched,
     /// Whether a TTL has ended.
     pub(super) has_expired: bool,
@@ -147,7 +149,7 @@ impl Shown {
 
 impl Effects<'_> {
     pub(super) fn tell_watchers(&mut self, event: impl FnOnce() -> Event) {
-        let (time, end, topic) = (self.now, self.end, self.topic);
+        let (time, end, before, topic) = (self.now, self.end, self.before, self.topic);
         let complete_until = self.journal.complete_until(time);
         self.journal.record(|| {
             let event = event();
@@ -157,7 +159,7 @@ impl Effects<'_> {
                 Event::Ended(key, _) | Event::Expired(key, _) => self.touched.add(key),
                 Event::Cleared(..) => self.touched = Touched::All,
             }
-            Logged { time, complete_until, end, topic: topic.clone(), event }
+            Logged { time, complete_until, end, before, topic: topic.clone(), event }
         });
     }
 }

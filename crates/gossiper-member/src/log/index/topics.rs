@@ -419,8 +419,17 @@ impl Index {
         now: LogTime,
         change: impl FnOnce(&mut Topic, &mut Effects<'_>),
     ) -> bool {
-        let Self { topics, messages, attempts, journal, newest, retentions, has_payloads, .. } =
-            self;
+        let Self {
+            topics,
+            messages,
+            attempts,
+            journal,
+            losses,
+            newest,
+            retentions,
+            has_payloads,
+            ..
+        } = self;
         let name = topics.get_key_value(name).map_or_else(|| name.into(), |it| it.0.clone());
         let scheduled = topics.by_name.entry(name.clone()).or_insert_with(|| {
             let is_forever = retentions.keeps_any_count(&name);
@@ -442,6 +451,7 @@ impl Index {
             topic: &name,
             now,
             end: *newest,
+            before: *newest,
             // Only sleepers need the list of changed keys, and there are none during startup.
             touched: if topics.sleepers.is_empty() {
                 Touched::All
@@ -476,7 +486,7 @@ impl Index {
         let touched = fx.touched;
         let is_outdated = fx.has_lost || fx.has_changed_keys && *has_note;
         if let Some(unnoted) = topics.unnoted.as_mut().filter(|_| is_outdated) {
-            if *has_note || topic.needs_note(messages) {
+            if *has_note || topic.needs_note(&name, messages, losses) {
                 unnoted.insert(name.clone());
             } else {
                 unnoted.remove(&name);

@@ -270,7 +270,7 @@ impl Cursor {
             let (passed, ahead): (Vec<RumorId>, Vec<_>) =
                 read.named.iter().partition(|&&id| frontier.covers(id));
             self.passed.merge(&Progress::from_iter(passed));
-            let lost = self.losses.at(&self.log, &self.view, self.after, false);
+            let lost = self.losses.at(&self.log, &self.view, self.after, false, &named([bookmark]));
             ahead.into_iter().filter(|&id| !lost.covers(id)).collect()
         } else {
             self.log.resolve(selection, read)
@@ -539,7 +539,8 @@ impl Cursor {
             Cached { frontier, lasts_until: Position(position.0.saturating_add(lasts)) }
         });
         if self.feed.is_none() && cached.frontier.fits_names() {
-            self.losses.at(&self.log, &self.view, position, !self.ready.is_empty());
+            let has_next = !self.ready.is_empty();
+            self.losses.at(&self.log, &self.view, position, has_next, &Progress::default());
         }
     }
 

@@ -237,7 +237,7 @@ impl Feed {
     pub(super) fn merge_key(&self) -> Option<(Position, Serial)> {
         let is_through = self.wanted.is_empty() && self.ready.is_empty() && self.owed.is_empty();
         let is_live = matches!(self.phase, Phase::Live) && self.run.is_none();
-        (is_through && is_live).then_some((self.after, self.serial))
+        (is_through && is_live && self.handled == self.after).then_some((self.after, self.serial))
     }
 
     /// Begins a run, or extends it to the present. The events before [`Yield::Live`] need none.
@@ -342,7 +342,7 @@ impl Feed {
         let now = index.journal.complete_until(now);
         let next = index.journal.get(self.serial);
         if self.ready.is_empty() {
-            let position = next.map_or(before, |entry| entry.end.min(before));
+            let position = next.map_or(before, |entry| entry.before.min(before));
             self.mark =
                 Some(Mark { position, time: next.map_or(now, |entry| entry.complete_until) });
         }
@@ -364,7 +364,7 @@ impl Feed {
             self.after = position;
         }
         self.handled =
-            index.journal.get(self.serial).map_or(self.after, |it| it.end.min(self.after));
+            index.journal.get(self.serial).map_or(self.after, |it| it.before.min(self.after));
         self.take_repaired(&index);
         let has_news = self.run.is_some() || !self.wanted.is_empty() || self.ready.len() > held;
         if bound < Position::END || has_news {

@@ -32,12 +32,14 @@ impl PassedLosses {
     }
 
     /// The ids that count at a position. The position must never go back. `has_next` says that a message follows it at once.
+    /// The subscriber has already passed the notices of the `named` ids.
     pub(super) fn at(
         &mut self,
         log: &Log,
         view: &View,
         position: Position,
         has_next: bool,
+        named: &Progress,
     ) -> &Progress {
         let (index, selection) = (log.lock(), &view.selection);
         if self.revision != index.losses.settled_revision() {
@@ -49,15 +51,15 @@ impl PassedLosses {
         drop(index);
         let has_more =
             || has_next || log.seek(view, &mut { position }).is_some_and(|it| it <= last_notice);
-        if self.ahead.is_empty() || position < last_notice && has_more() {
-            return &self.passed;
-        }
-        let later = self.ahead.iter().map(|mark| mark.position).filter(|&it| it > position).min();
+        let is_through = !self.ahead.is_empty() && (position >= last_notice || !has_more());
+        let is_told = |mark: &Mark| is_through || named.covers(mark.id);
+        let told = self.ahead.iter().filter(|mark| is_told(mark));
+        let later = told.map(|mark| mark.position).filter(|&it| it > position).min();
         let upto = match later {
             Some(later) if !has_next => read_upto(log, selection, position, later),
             _ => position,
         };
-        let passed = self.ahead.extract_if(.., |mark| mark.position <= upto);
+        let passed = self.ahead.extract_if(.., |mark| mark.position <= upto && is_told(mark));
         self.passed.merge(&passed.map(|mark| mark.id).collect());
         &self.passed
     }

@@ -209,8 +209,10 @@ impl Writer {
         self.loss_notes.id_count -= self.note(&name).map_or(0, |note| id_count(note));
         let mut index = self.log.lock();
         let mut note = Vec::new();
-        if let Some((name, topic)) =
-            index.topics.get_key_value(topic).filter(|it| it.1.needs_note(&index.messages))
+        if let Some((name, topic)) = index
+            .topics
+            .get_key_value(topic)
+            .filter(|it| it.1.needs_note(it.0, &index.messages, &index.losses))
         {
             note.extend([topic.removed.all.0, topic.removed.last.0].map(u64::to_le_bytes).concat());
             let marks = Vec::from_iter(topic.origins.last_removed());

@@ -1,6 +1,7 @@
 //! The record of the messages that a topic has discarded, and how it outlasts a restart.
 
 use super::{Effects, Topic};
+use crate::log::index::losses::Losses;
 use crate::log::index::messages::Messages;
 use crate::log::index::origins::Mark;
 use crate::log::index::outline::BlockNumber;
@@ -81,7 +82,7 @@ impl Topic {
     /// A node can have very many removed topics. Their loss usually follows from the removal, which names
     /// the last message of each publisher. So a removal without a note stands for
     /// [that loss](Self::restore_implied_loss), and any other removal has a note, even if nothing is lost.
-    pub(crate) fn needs_note(&self, messages: &Messages) -> bool {
+    pub(crate) fn needs_note(&self, name: &str, messages: &Messages, losses: &Losses) -> bool {
         let [part] = self.removal.parts() else {
             return self.removed.last > Position::START || !self.removal.parts().is_empty();
         };
@@ -92,8 +93,11 @@ impl Topic {
             self.origins.last_removed().any(|mark| mark.id == id)
                 || id.origin == own.origin && id < own
         };
-        let is_implied = !part.upto.is_empty()
-            && self.removed.last > Position::START
+        // Otherwise, it only names earlier removals.
+        let has_lost = self.removed.last > Position::START
+            || part.upto.ids().iter().any(|&id| losses.may_have_missed(id, name));
+        let is_implied = has_lost
+            && !part.upto.is_empty()
             && self.removed.last <= part.position
             && self.first_unpassed() > part.position
             // Without the note, a start wouldn't know that retention has passed a change that outlasts the removal.

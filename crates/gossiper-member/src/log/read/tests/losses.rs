@@ -419,3 +419,25 @@ fn a_position_does_not_cover_a_loss_whose_notice_has_moved_behind_it() {
         }
     }
 }
+
+#[test]
+fn a_later_notice_does_not_make_a_subscriber_ahead_of_its_own_node() {
+    let [mut writer, _] = successors(false);
+    let bookmark = read(writer.log(), "beats", None, usize::MAX).1;
+    add(&mut writer, [(id(2, 1), "beats")]);
+    give_up(&mut writer, digests_of([id(3, 1)]).remove(0), None);
+    assert!(!cursor(writer.log(), "beats", Begin::After(bookmark)).is_ahead());
+}
+
+#[test]
+fn a_removed_topic_needs_no_note_at_a_node_that_never_had_its_messages() {
+    let mut writer = open(&disk(), 2);
+    give_up(&mut writer, range(1, 4), Some(&teller(&disk())));
+    let removal = Meaning::Clear { upto: vec![id(1, 4)], version: Version(TIME_MS) };
+    let record = Record::new("beats", TIME_MS, b"").with_fields(MEANINGS, &removal.encode());
+    writer.add(id(1, 5), record, now().at);
+    writer.commit().unwrap();
+    writer.tick(now());
+    finish(|| writer.compact().unwrap());
+    assert_eq!(writer.note("removed beats"), None);
+}
