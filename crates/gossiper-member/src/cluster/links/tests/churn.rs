@@ -204,9 +204,12 @@ impl Churn {
                 }
             }
             Operation::Visit => {
-                let number = self.network.hosts[other].me.number;
+                let Member { number, key, .. } = self.network.hosts[other].me;
+                // A dial from the time of a fault can still be waiting for its timeout.
+                let is_redialing = self.network.hosts[at].links().failed_keys().contains(&key);
+                let first = if is_redialing { 12 * SECOND } else { 2 * SECOND };
                 self.network.call(at, |it, now| it.visit(number, now));
-                for time in [2 * SECOND, 20 * SECOND] {
+                for time in [first, 22 * SECOND - first] {
                     self.network.run(time);
                     assert!(self.network.hosts[at].wire_to(other).is_some(), "it visits");
                 }
@@ -436,7 +439,7 @@ fn slow_a_full_mesh_settles_after_any_churn() {
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_the_rest_of_a_large_cluster_settles_after_any_churn() {
-    churn((0..14).chain([17_990_780_002_052]), 4, |churn| {
+    churn((0..14).chain([17_990_780_002_052, 17_991_237_090_980]), 4, |churn| {
         let (listed, is_sparse) = [(65, true), (70, true), (90, true), (80, false)][churn.below(4)];
         churn.restore(if is_sparse { 10 } else { 4 }, listed, is_sparse, true);
     });
