@@ -166,8 +166,9 @@ class View(BaseView):
                     if inspect.isawaitable(result := callback(change)):
                         await result
                 except (Exception, asyncio.CancelledError) as error:
-                    # A callback also raises `CancelledError` if it awaits a cancelled task. And before
-                    # Python 3.13, a `TaskGroup` that has failed leaves its task marked as cancelling.
+                    # A callback also raises `CancelledError` if it awaits a cancelled task. And
+                    # before Python 3.13, a `TaskGroup` that has failed leaves its task marked as
+                    # cancelling.
                     is_cancelled = isinstance(error, asyncio.CancelledError)
                     if is_cancelled and self._calling and self._calling.cancelling():
                         raise
