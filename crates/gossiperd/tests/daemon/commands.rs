@@ -92,6 +92,7 @@ fn an_error_says_what_to_do() {
     let serve = [serve, "--name", "b", "--listen", free, "--secret-file"];
     let url = format!("http://{}", node.api.0);
     let udp = node.address.replace("a@", "");
+    let taken = ["serve", "--secret-file", &key, "--in-memory", "--http", free, "--listen", &udp];
     for (arguments, reason) in [
         (&["members", "--url", "http://127.0.0.1:1"][..], "Connection refused"),
         (&["members", "--url", "127.0.0.1:1"], "--url 127.0.0.1:1: write it like http://"),
@@ -105,14 +106,8 @@ fn an_error_says_what_to_do() {
         ),
         (&[&serve[..], &[&key, "--data", &key, "--http", free]].concat(), "a file is in its place"),
         (&[&serve[..], &[&key]].concat(), "--data <DIR>|--in-memory"),
-        (
-            &["serve", "--name", "b", "--secret-file", &key, "--in-memory", "--listen", &udp],
-            "choose another --listen",
-        ),
-        (
-            &["serve", "--name", "b", "--secret-file", &key, "--in-memory", "--listen", &udp],
-            "already in use",
-        ),
+        (&taken, "choose another --listen"),
+        (&taken, "already in use"),
         (&[&serve[..], &[&key, "--in-memory", "--http", "0.0.0.0:0"]].concat(), "--token-file"),
         (&[&serve[..], &[&key, "--in-memory", "--http", &node.api.0]].concat(), "can't listen on"),
         (&[&serve[..], &[&key, "--in-memory", "--join", "host"]].concat(), "needs a port"),
