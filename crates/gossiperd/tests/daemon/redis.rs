@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::{iter, thread};
 
 use self::client::Client;
-use crate::support::{Cluster, Node, error_of, free_address, start, wait_until};
+use crate::support::{Cluster, Node, error_of, free_addresses, start, wait_until};
 
 const REDIS: &[&str] = &["--redis", "127.0.0.1:0"];
 
@@ -299,15 +299,9 @@ fn a_node_that_cannot_store_says_so_and_sends_its_subscribers_away() {
 
 #[test]
 fn dev_gives_each_node_a_port() {
-    let mut running = None;
-    // Another test may have the second port for HTTP.
-    wait_until("the cluster runs", || {
-        let dev = ["dev", "--nodes", "2", "--http", &free_address()];
-        let (process, mut lines) = start(&[&dev, REDIS].concat());
-        running = lines.nth(1).map(|line| (process, lines, line));
-        running.is_some()
-    });
-    let (_process, _lines, line) = running.unwrap();
+    let dev = ["dev", "--nodes", "2", "--http", &free_addresses(2)];
+    let (_process, mut lines) = start(&[&dev, REDIS].concat());
+    let line = lines.nth(1).unwrap();
     let mut clients = line.split(" redis://").skip(1).map(Client::connect);
     let (mut first, mut second) = (clients.next().unwrap(), clients.next().unwrap());
     second.expect("SUBSCRIBE t", "[subscribe t :1]");

@@ -34,13 +34,13 @@ pub(crate) fn wait_until(what: &str, mut is_true: impl FnMut() -> bool) {
 
 /// A port of this machine that nothing uses.
 pub(crate) fn free_address() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    free_addresses(1)
 }
 
 /// The first of so many ports in a row that nothing uses.
 ///
-/// They lie below the ports that the system picks by itself. Among those, a busy machine has no long run of free ones,
-/// because each closed connection keeps its port for a minute.
+/// They lie below the ports that the system picks by itself. It could give one of those to another test before this test
+/// listens there, and each closed connection keeps its port for a minute.
 pub(crate) fn free_addresses(count: u16) -> String {
     let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let mut firsts =
