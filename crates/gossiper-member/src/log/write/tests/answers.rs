@@ -18,9 +18,9 @@ use crate::model::numbers::{Offset, Version};
 use crate::model::ranges::digests_of;
 
 /// In these seeds, a start changes a topic's age twice, removes an overdue message three times, and must remember the idempotency
-/// key of a replaced preview. In the last three, it must remember that retention has passed a tombstone before a topic's removal,
-/// takes another sample, and moves the edge.
-const FOUND: [u64; 9] = [
+/// key of a replaced preview. In the last four, it must remember that retention has passed a tombstone before a topic's removal,
+/// takes another sample, moves the edge, and lets retention pass a key's value that had arrived late.
+const FOUND: [u64; 10] = [
     17_990_760_760_046,
     17_990_760_760_133,
     17_990_760_760_083,
@@ -30,6 +30,7 @@ const FOUND: [u64; 9] = [
     17_991_026_802_903,
     17_991_026_803_250,
     17_991_059_553_845,
+    17_991_409_441_812,
 ];
 
 /// The change that wins each key of a topic, among the messages that the log says its keys reflect.
@@ -155,6 +156,14 @@ fn held(world: &World) -> BTreeSet<RumorId> {
     world.log().ids_after(Offset::START, usize::MAX).into_iter().map(|it| it.1).collect()
 }
 
+/// The messages that retention hasn't passed yet. A key's value stays in the log after that.
+fn unpassed(world: &World) -> BTreeSet<RumorId> {
+    let index = world.log().lock();
+    let timelines = TOPICS.into_iter().filter_map(|topic| index.topics.get(topic)?.timeline());
+    let items = timelines.flat_map(Timeline::runs).flatten();
+    items.map(|item| index.messages.id(item.position).unwrap()).collect()
+}
+
 /// Whether the node has kept a message for longer than it had to, so that a start may remove it.
 ///
 /// A late message counts as young as the one before it, until a start no longer finds that one. And a key's previous value
@@ -241,10 +250,14 @@ fn play(mut world: World) {
         world.tick();
         if world.random.chance(2) {
             let (mut before, held_before) = (answers(&world), held(&world));
-            let mut edges = TOPICS.map(|topic| edge(&world, topic));
+            let (mut edges, unpassed_before) =
+                (TOPICS.map(|topic| edge(&world, topic)), unpassed(&world));
             world.restart(false);
-            let removed = &held_before - &held(&world);
-            if !removed.is_empty() && removed.iter().all(|&id| is_overdue(&world, id)) {
+            let (removed, passed) =
+                (&held_before - &held(&world), &unpassed_before - &unpassed(&world));
+            let is_due = removed.iter().all(|&id| is_overdue(&world, id))
+                && passed.iter().all(|&id| world.age(id) > world.retention().age);
+            if is_due && !(removed.is_empty() && passed.is_empty()) {
                 (before, edges) = (answers(&world), TOPICS.map(|topic| edge(&world, topic)));
                 world.restart(false);
             }
