@@ -18,9 +18,9 @@ use crate::model::numbers::{Offset, Version};
 use crate::model::ranges::digests_of;
 
 /// In these seeds, a start changes a topic's age twice, removes an overdue message three times, and must remember the idempotency
-/// key of a replaced preview. In the last four, it must remember that retention has passed a tombstone before a topic's removal,
-/// takes another sample, moves the edge, and lets retention pass a key's value that had arrived late.
-const FOUND: [u64; 10] = [
+/// key of a replaced preview. In the last five, it must remember that retention has passed a tombstone before a topic's removal,
+/// takes another sample, moves the edge, and lets retention pass a key's late value, once together with its previous value.
+const FOUND: [u64; 11] = [
     17_990_760_760_046,
     17_990_760_760_133,
     17_990_760_760_083,
@@ -31,6 +31,7 @@ const FOUND: [u64; 10] = [
     17_991_026_803_250,
     17_991_059_553_845,
     17_991_409_441_812,
+    17_991_500_005_501,
 ];
 
 /// The change that wins each key of a topic, among the messages that the log says its keys reflect.
@@ -167,7 +168,8 @@ fn unpassed(world: &World) -> BTreeSet<RumorId> {
 /// Whether the node has kept a message for longer than it had to, so that a start may remove it.
 ///
 /// A late message counts as young as the one before it, until a start no longer finds that one. And a key's previous value
-/// outlasts retention, until a start finds the preview of a later change that is still under way.
+/// stays until retention passes the change that has replaced it, or until a start finds the preview of a later change that is
+/// still under way.
 fn is_overdue(world: &World, id: RumorId) -> bool {
     let change_of = |id: RumorId| match world.published[&id].meaning()? {
         Meaning::Value { key, version, .. } => {
@@ -181,7 +183,9 @@ fn is_overdue(world: &World, id: RumorId) -> bool {
         let is_lasting = |&&id: &&RumorId| world.change(id).1.is_none();
         let payloads = later.iter().filter(is_lasting).map(|id| world.published[id].payload());
         let ends_it = |id: &RumorId| world.change(*id).1 > Some(0) || world.under_way.contains(id);
+        let replacer = later.iter().min_by_key(|&&id| (world.change(id).0, id));
         is_lasting(&&id)
+            && replacer.is_none_or(|&id| world.age(id) <= world.retention().age)
             && !later.iter().any(ends_it)
             && BTreeSet::from_iter(payloads.map(Vec::<u8>::from)).len() <= 1
     });
