@@ -39,8 +39,8 @@ pub(crate) fn free_address() -> String {
 
 /// The first of so many ports in a row that nothing uses.
 ///
-/// They lie below the ports that the system picks by itself. It could give one of those to another test before this test
-/// listens there, and each closed connection keeps its port for a minute.
+/// They lie below the ephemeral ports. The system could give an ephemeral port to another test before this test listens
+/// there, and each closed connection keeps its ephemeral port for a minute.
 pub(crate) fn free_addresses(count: u16) -> String {
     let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let mut firsts =
