@@ -108,7 +108,10 @@ fn check_and_play_agree_on_every_message_of_the_reference_solutions() {
     }
     solutions.push((Task::Hybrid, keyed));
 
-    let file = std::env::temp_dir().join(format!("gossiper-agreement-{}.py", std::process::id()));
+    // Python imports from a script's folder, so the script must not lie among other programs' files.
+    let folder = std::env::temp_dir().join(format!("gossiper-agreement-{}", std::process::id()));
+    fs::create_dir_all(&folder).unwrap();
+    let file = folder.join("node.py");
     for (task, text) in solutions {
         fs::write(&file, &text).unwrap();
         let command =
@@ -121,5 +124,5 @@ fn check_and_play_agree_on_every_message_of_the_reference_solutions() {
         };
         assert!(expected.iter().all(|&it| routes.contains(it)), "{routes:?} of\n{text}");
     }
-    fs::remove_file(file).unwrap();
+    fs::remove_dir_all(folder).unwrap();
 }
