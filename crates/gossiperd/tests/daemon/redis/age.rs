@@ -164,7 +164,9 @@ mod kernel {
         publish_large(&mut publisher, 1);
         wait_until("it doesn't count", || publisher.call("PUBSUB NUMSUB t") == "[t :0]");
         assert!(paused.is_closed());
-        assert_eq!(disconnects(&node, "timeout") + disconnects(&node, "slow"), 1.0);
+        // The reason is `lagged` if the machine stalls the node for seconds before it has written the message.
+        let counts = ["timeout", "slow", "lagged"].map(|reason| disconnects(&node, reason));
+        assert_eq!(counts.iter().sum::<f64>(), 1.0, "{counts:?}");
     }
 
     #[test]
