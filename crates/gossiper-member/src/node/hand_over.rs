@@ -61,7 +61,8 @@ pub enum HandOverStep {
 ///
 /// In each *round*, the node asks the peers in turn about the messages that none has confirmed yet. A *pass* repeats
 /// rounds until all are confirmed. The node may leave after two passes, because a peer can evict a message just
-/// after it has confirmed it.
+/// after it has confirmed it. A peer that was frozen between the passes applies its limits only while it sends its next
+/// answer, so the second pass repeats its first question to each peer.
 ///
 /// Invariant: each message of the log up to `audited` was confirmed in this pass, or is in `open`, in
 /// `earlier`, or in the current question.
@@ -79,6 +80,8 @@ pub struct HandOver {
     /// How long the host waits for each peer whose link has been busy.
     waits: BTreeMap<NodeId, Duration>,
     pass: Pass,
+    /// The peers that have answered in the second pass, and have therefore applied their limits since the first one.
+    settled: Vec<NodeId>,
     /// The peers whose answers count, and that have answered every question of this round.
     peers: Vec<NodeId>,
     /// The peers that have been silent, or whose answers didn't count. Later rounds ask them last.
@@ -190,6 +193,7 @@ impl HandOver {
             asked: now,
             waits: BTreeMap::new(),
             pass: Pass::First,
+            settled: Vec::new(),
             peers: Vec::new(),
             unhelpful: Vec::new(),
             has_begun: false,
@@ -250,6 +254,10 @@ impl HandOver {
         }
         let answer = answer.filter(|it| it.custody.is_none_or(|peer| self.departure.trusts(peer)));
         match (mem::replace(&mut self.asking, Asking::Nothing), answer) {
+            (Asking::Messages { peer, part, is_last }, Some(_)) if !self.is_settled(peer) => {
+                self.settled.push(self.peers[peer]);
+                self.ask_messages(peer, part, is_last)
+            }
             (Asking::Messages { peer, mut part, is_last }, Some(answer)) => {
                 let asked = part.len();
                 part.retain(|&(offset, id)| {
@@ -304,6 +312,11 @@ impl HandOver {
             Asking::Messages { peer, .. } | Asking::Limits { peer, .. } => Some(self.peers[peer]),
             Asking::Nothing => None,
         }
+    }
+
+    /// Whether the answers of the peer at this index count in this pass.
+    fn is_settled(&self, peer: usize) -> bool {
+        matches!(self.pass, Pass::First) || self.settled.contains(&self.peers[peer])
     }
 
     /// Whether the present question has timed out only because the link to its peer is busy.

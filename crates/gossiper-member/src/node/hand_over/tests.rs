@@ -41,11 +41,28 @@ fn lacks(sequences: &[u64]) -> Audited {
 fn peers_may_share_the_messages_but_must_confirm_them_twice() {
     let writer = three_messages();
     let mut hand_over = leaving(&writer);
-    for end in [HandOverStep::Recheck(SETTLES_IN), HandOverStep::Done] {
-        assert_eq!(hand_over.begin(vec![NodeId(2), NodeId(3)], now().at), ask(2, &[1, 2, 3]));
-        assert_eq!(hand_over.on_answer(Some(lacks(&[2])), now().at), ask(3, &[2]));
-        assert_eq!(hand_over.on_answer(Some(lacks(&[])), now().at), end);
+    let peers = vec![NodeId(2), NodeId(3)];
+    assert_eq!(hand_over.begin(peers.clone(), now().at), ask(2, &[1, 2, 3]));
+    assert_eq!(hand_over.on_answer(Some(lacks(&[2])), now().at), ask(3, &[2]));
+    assert_eq!(hand_over.on_answer(Some(lacks(&[])), now().at), HandOverStep::Recheck(SETTLES_IN));
+
+    assert_eq!(hand_over.begin(peers, now().at), ask(2, &[1, 2, 3]));
+    assert_eq!(hand_over.on_answer(Some(lacks(&[2])), now().at), ask(2, &[1, 2, 3]));
+    assert_eq!(hand_over.on_answer(Some(lacks(&[2])), now().at), ask(3, &[2]));
+    assert_eq!(hand_over.on_answer(Some(lacks(&[])), now().at), ask(3, &[2]));
+    assert_eq!(hand_over.on_answer(Some(lacks(&[])), now().at), HandOverStep::Done);
+}
+
+#[test]
+fn a_peer_that_was_frozen_between_the_passes_does_not_confirm_what_it_is_about_to_evict() {
+    let writer = three_messages();
+    let mut hand_over = leaving(&writer);
+    for _pass in 0..2 {
+        hand_over.begin(vec![NodeId(2)], now().at);
+        assert_ne!(hand_over.on_answer(Some(lacks(&[])), now().at), HandOverStep::Done);
     }
+    assert_eq!(hand_over.on_answer(Some(lacks(&[1, 2])), now().at), HandOverStep::Retry(PAUSE));
+    assert_eq!(hand_over.missing(), Some(2));
 }
 
 #[test]
