@@ -107,6 +107,8 @@ export class Replica {
   #damaged = new Set();
   /** @type {Map<string, { kind: string, data: any }>} */
   #run = new Map();
+  /** The node's last position. It takes effect when the values before it are merged. */
+  #nextPosition = "";
   /** Whether the present node has sent `live`. */
   #hasAll = false;
   /** It stays if the node finds more members, because their values come later. */
@@ -236,9 +238,11 @@ export class Replica {
       this.#currentAt = Date.now();
       this.#isUnmarked = false;
     }
+    if (this.#hasAll && id.includes(".") && this.#run.size === 0) this.#nextPosition = id;
     if (this.isLive) {
       this.isComplete = true;
-      if (id.includes(".") && this.#run.size === 0) this.position = id;
+      this.position = this.#nextPosition || this.position;
+      this.#nextPosition = "";
     }
     return this.#updates.splice(0);
   }
@@ -257,6 +261,7 @@ export class Replica {
     this.#atNode.clear();
     this.#damaged.clear();
     this.#run.clear();
+    this.#nextPosition = "";
     this.#witnesses.clear();
     this.#hasAll = this.#isTrusted = this.#isUsable = this.#isVoid = this.hasDoubt = false;
     this.#recheckAt = Infinity;

@@ -102,6 +102,27 @@ for (const [title, ...steps] of cases.map((block) => block.split(/; |\n/))) {
   test(title, () => play(steps));
 }
 
+for (const end of ["caught_up", "patience", "lost"]) {
+  test(`the position of a node that catches up takes effect with its values: ${end}`, async () => {
+    const { replica } = await play(["connect catching_up", "set k 1"]);
+    const handle = (id, kind, data, wait = 0) =>
+      replica.handle({ id, kind, data }, performance.now() + wait);
+    const caughtUp = { status: "caught_up", members_up: 3, members: 3 };
+    handle("1.a", "live");
+    assert.deepEqual([replica.position, replica.records.size], ["", 0]);
+    if (end === "lost") {
+      handle("", "connected", statusOfEvent(caughtUp));
+      handle("", "live");
+    } else if (end === "caught_up") {
+      handle("", "status", caughtUp);
+    } else {
+      handle("", "tick", undefined, 3000);
+    }
+    const expected = end === "lost" ? ["", 0] : ["1.a", 1];
+    assert.deepEqual([replica.position, replica.records.size], expected);
+  });
+}
+
 // A view stays at each node for this many seconds.
 const VISIT = 8;
 

@@ -99,6 +99,23 @@ def test_case(title, tmp_path):
     play(re.split("; |\n", CASES[title]), tmp_path)
 
 
+@pytest.mark.parametrize("end", ["caught_up", "patience", "lost"])
+def test_the_position_of_a_node_that_catches_up_takes_effect_with_its_values(end, tmp_path):
+    replica, _ = play(["connect catching_up", "set k 1"], tmp_path)
+    now = _clock.now()
+    replica.handle(Event("1.a", "live", {}), now)
+    assert (replica.position, replica.records) == ("", {})
+    if end == "lost":
+        replica.handle(Event("", "lost", None), now)
+        replica.handle(Event("", "connected", Status("caught_up", 3, 3)), now)
+        replica.handle(Event("", "live", {}), now)
+    elif end == "caught_up":
+        replica.handle(Event("", "status", {"status": end, "members_up": 3, "members": 3}), now)
+    else:
+        replica.handle(Event("", "tick", None), now + 3)
+    assert (replica.position, len(replica.records)) == (("", 0) if end == "lost" else ("1.a", 1))
+
+
 def visit(dice, state):
     """Returns the steps of a connection to a node with any past, and that node's last values."""
     cluster = dice.choice(["", " of=a", " of=a,b", " of=b", " of=c"])

@@ -189,10 +189,11 @@ class Replica:
             self._expire(now)
         if self.is_current and self._is_trusted and event.kind != "tick":
             self._current_at, self._is_unmarked = time.time(), False
+        if self._has_all and "." in event.id and not self._run:
+            self._next_position = event.id
         if self.is_live:
             self.is_complete = True
-            if "." in event.id and not self._run:
-                self.position = event.id
+            self.position, self._next_position = self._next_position or self.position, ""
         return self._take_updates()
 
     def expire(self, now: float) -> list[Change]:
@@ -227,6 +228,8 @@ class Replica:
         """The node's values, and its tombstones for values of the replica."""
         self._damaged: set[Name] = set()
         self._run: dict[Name, Event] = {}
+        self._next_position = ""
+        """The node's last position. It takes effect when the values before it are merged."""
         self._has_all = self._is_trusted = self._is_usable = self._is_void = False
         self._recheck_at = math.inf
         """When to judge the values that the node lacks."""
