@@ -164,9 +164,13 @@ mod kernel {
         publish_large(&mut publisher, 1);
         wait_until("it doesn't count", || publisher.call("PUBSUB NUMSUB t") == "[t :0]");
         assert!(paused.is_closed());
-        // The reason is `lagged` if the machine stalls the node for seconds before it has written the message.
-        let counts = ["timeout", "slow", "lagged"].map(|reason| disconnects(&node, reason));
-        assert_eq!(counts.iter().sum::<f64>(), 1.0, "{counts:?}");
+        let [timeout, slow, lagged] =
+            ["timeout", "slow", "lagged"].map(|it| disconnects(&node, it));
+        assert_eq!(timeout + slow + lagged, 1.0);
+        if lagged > 0.0 {
+            // Only a stall of the machine makes that reason right.
+            wait_until("it names its stall", || node.logged().contains("the node was frozen"));
+        }
     }
 
     #[test]
