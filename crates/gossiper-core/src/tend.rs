@@ -275,6 +275,7 @@ impl Node {
             values_at,
             acks_from: acks_from.max(self.relief.next_release().unwrap_or_default()),
             usual_rtt: self.usual_rtt,
+            turns: self.turns_of_other_links(),
             plain_timeout,
             summary: self.summary(),
             learned_at: self.learned_at,

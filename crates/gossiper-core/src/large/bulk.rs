@@ -20,6 +20,7 @@ use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
 
+use crate::link::{Link, STALL_MAX};
 use crate::node::Node;
 use crate::store::ValueIx;
 use crate::{Instant, NodeId, Notice, Outbox, RumorId};
@@ -42,6 +43,9 @@ pub(crate) const RELAYED_INTERVAL: Duration = Duration::from_millis(250);
 /// Bulk data counts as advancing for this long after its last progress. That spans the round trip between
 /// two values on a link.
 const ADVANCES_FOR: Duration = Duration::from_secs(1);
+
+/// How long one datagram may take on the node's uplink. That is its time at 100 kbit/s.
+const TURN: Duration = Duration::from_millis(100);
 
 /// How many of a link's oldest values the node looks at to name them.
 const VALUES_MAX: usize = 64;
@@ -255,6 +259,22 @@ impl Node {
     /// Whether a frame with values is advancing toward a peer.
     pub(crate) fn is_sending_slowly(&self, to: NodeId) -> bool {
         self.links.get(&to).is_some_and(|link| link.is_sending_slowly(self.now, ADVANCES_FOR))
+    }
+
+    /// How long a link may wait for its next datagram, because all links with lingering bulk data share the node's uplink.
+    ///
+    /// For example, eleven relays get one datagram each in 440 ms at 250 kbit/s. Without this allowance, all of them would become
+    /// suspects before their first report, and would then fetch every value from this node.
+    pub(crate) fn turns_of_other_links(&self) -> Duration {
+        let lingers = |link: &Link| {
+            link.bytes_in_flight() >= BULK_BYTES
+                && link
+                    .oldest_frame()
+                    .is_some_and(|it| self.now - it.sent >= self.config.ack_timeout / 2)
+        };
+        let count =
+            self.links.values().filter(|link| self.bulk.has_notices && lingers(link)).count();
+        TURN.saturating_mul(count.saturating_sub(1) as u32).min(STALL_MAX)
     }
 
     /// Names the large values in the frames that have just left for a peer, if they may take long. `repaired` are those

@@ -76,6 +76,8 @@ pub(crate) struct Surroundings {
     pub(crate) acks_from: Instant,
     /// The round trip of the node's other links, for links that haven't measured their own yet.
     pub(crate) usual_rtt: Option<Rtt>,
+    /// How long the node's other links may take up its uplink before a link gets its turn. That extends the time-outs of frames.
+    pub(crate) turns: Duration,
     /// The time-out of plain messages, if round trips don't extend it. The protocol fixes it on a
     /// given tree.
     pub(crate) plain_timeout: Option<Duration>,
@@ -137,8 +139,9 @@ impl Link {
             }
             since.min(first.at + rates.ack_delay_max).max(self.health.struck.unwrap_or_default())
         });
-        let framed = framed
-            .map(|since| (since + self.patience(around)).max(self.stalls_at(since, rates.timeout)));
+        let framed = framed.map(|since| {
+            (since + self.patience(around)).max(self.stalls_at(since, rates.timeout)) + around.turns
+        });
         framed.into_iter().chain(self.plain_overdue_at(around)).min()
     }
 

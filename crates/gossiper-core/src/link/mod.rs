@@ -20,7 +20,7 @@ pub(crate) use self::due::{Due, Rates, Surroundings};
 use self::flow::Flow;
 use self::plain::Plain;
 use self::progress::Progress;
-pub(crate) use self::progress::{Oldest, Pace};
+pub(crate) use self::progress::{Oldest, Pace, STALL_MAX};
 pub(crate) use self::rtt::Rtt;
 use self::window::{BEYOND_MAX, Window};
 use crate::store::ValueIx;

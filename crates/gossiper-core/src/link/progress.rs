@@ -11,7 +11,7 @@ use crate::large::bulk::{BULK_BYTES, POSTPONED_MAX};
 use crate::{Acked, Instant};
 
 /// QUIC sends a lost datagram again within about a second. Its arrival and the next report take a little longer.
-const STALL_MAX: Duration = Duration::from_millis(1_500);
+pub(crate) const STALL_MAX: Duration = Duration::from_millis(1_500);
 
 /// How long one copy of a megabyte takes, apart from the round trip.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

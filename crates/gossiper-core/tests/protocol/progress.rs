@@ -49,6 +49,31 @@ fn a_frozen_neighbor_is_bypassed_as_quickly_while_packets_advance_on_other_links
 }
 
 #[test]
+fn each_further_link_with_lingering_bulk_data_extends_the_time_out_up_to_a_limit() {
+    for (neighbors, size, ms) in
+        [(1, BULK, 500), (11, SMALL, 500), (11, BULK, 1_500), (24, BULK, 2_000)]
+    {
+        let mut hub = Dialogue::in_star(0, neighbors + 1, keeping());
+        // Each large value has another relay.
+        hub.add_kept(neighbors as usize, size);
+        assert_eq!(time_to_bypass(&mut hub), ms, "{neighbors} neighbors get {size} bytes");
+    }
+}
+
+#[test]
+fn bulk_data_that_other_neighbors_acknowledge_promptly_does_not_extend_the_time_out() {
+    let mut hub = Dialogue::in_star(0, 12, keeping());
+    let start = hub.now();
+    while hub.failures.is_empty() {
+        hub.add_kept(11, BULK);
+        let sent = hub.take_if(|sent| sent.to != 1);
+        hub.wait(100);
+        sent.iter().for_each(|sent| hub.acknowledge(sent));
+    }
+    assert_eq!((hub.failures[0].0 - start, hub.failures[0].1), (500, 1));
+}
+
+#[test]
 fn a_neighbor_that_freezes_during_a_long_packet_is_bypassed_one_time_out_later() {
     let mut hub = sending(MEGABYTE);
     hub.wait_sending_to(800, &[1]);

@@ -76,9 +76,8 @@ impl Run<'_> {
     /// The same with other final conditions, which are only looked at when all the usual ones hold.
     pub(super) fn settle_with(&mut self, last: impl Fn(&mut Self) -> Open) -> Option<()> {
         let bytes: usize = self.scenario.publishes.iter().map(|it| it.count * it.bytes).sum();
-        let acts = self.scenario.acts.iter().map(|it| it.does);
-        let bulky = acts.filter(|does| does.messages() > 1 || does.payload_bytes() > 0);
-        let acts: u64 = bulky.map(|does| self.scenario.bytes_of(does, 0)).sum();
+        let batches = self.scenario.acts.iter().filter(|it| it.does.messages() > 1);
+        let acts: u64 = batches.map(|it| self.scenario.bytes_of(it.does, 0)).sum();
         let copies = (bytes as u64 + acts) * self.sites.len() as u64;
         let deadline = self.now() + REUNION_MS + self.scenario.worst_path().transfer_ms(copies);
         let mut split_at = self.now();
