@@ -20,7 +20,7 @@ use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
 
-use crate::link::{Link, STALL_MAX};
+use crate::link::{Oldest, STALL_MAX};
 use crate::node::Node;
 use crate::store::ValueIx;
 use crate::{Instant, NodeId, Notice, Outbox, RumorId};
@@ -44,8 +44,11 @@ pub(crate) const RELAYED_INTERVAL: Duration = Duration::from_millis(250);
 /// two values on a link.
 const ADVANCES_FOR: Duration = Duration::from_secs(1);
 
-/// How long one datagram may take on the node's uplink. That is its time at 100 kbit/s.
-const TURN: Duration = Duration::from_millis(100);
+/// How many bytes a link sends before the next link gets its turn on the node's uplink. That is a datagram, and as much again for
+/// notices and acknowledgements.
+const TURN_BYTES: usize = 2_400;
+/// How long such a turn takes at most, and until the node has measured a link.
+const TURN_MAX: Duration = Duration::from_millis(100);
 
 /// How many of a link's oldest values the node looks at to name them.
 const VALUES_MAX: usize = 64;
@@ -264,17 +267,20 @@ impl Node {
     /// How long a link may wait for its next datagram, because all links with lingering bulk data share the node's uplink.
     ///
     /// For example, eleven relays get one datagram each in 440 ms at 250 kbit/s. Without this allowance, all of them would become
-    /// suspects before their first report, and would then fetch every value from this node.
+    /// suspects before their first report, and would then fetch every value from this node. The uplink is at least as fast as
+    /// the fastest link, so on a fast network, dead relays don't delay each other's time-outs.
     pub(crate) fn turns_of_other_links(&self) -> Duration {
-        let lingers = |link: &Link| {
-            link.bytes_in_flight() >= BULK_BYTES
-                && link
-                    .oldest_frame()
-                    .is_some_and(|it| self.now - it.sent >= self.config.ack_timeout / 2)
-        };
-        let count =
-            self.links.values().filter(|link| self.bulk.has_notices && lingers(link)).count();
-        TURN.saturating_mul(count.saturating_sub(1) as u32).min(STALL_MAX)
+        // An acknowledgement may wait for half a time-out even on a fast link.
+        let is_late = |frame: Oldest| self.now - frame.since >= self.config.ack_timeout / 4 * 3;
+        let loaded = self.links.values().filter(|link| link.bytes_in_flight() >= BULK_BYTES);
+        let lingering =
+            loaded.filter(|link| link.oldest_frame().is_some_and(is_late)).count() as u32;
+        if lingering < 2 || !self.bulk.has_notices {
+            return Duration::ZERO;
+        }
+        let fastest = self.links.values().filter_map(|link| Some(link.last_pace()?.worst)).min();
+        let turn = fastest.map_or(TURN_MAX, |pace| pace.time_for(TURN_BYTES).min(TURN_MAX));
+        turn.saturating_mul(lingering - 1).min(STALL_MAX)
     }
 
     /// Names the large values in the frames that have just left for a peer, if they may take long. `repaired` are those

@@ -74,6 +74,15 @@ fn bulk_data_that_other_neighbors_acknowledge_promptly_does_not_extend_the_time_
 }
 
 #[test]
+fn dead_relays_do_not_extend_each_others_time_outs_once_a_link_has_proved_fast() {
+    let mut hub = Dialogue::in_star(0, 12, keeping());
+    hub.add_kept(11, BULK);
+    let sent = hub.take_if(|sent| sent.to == 1);
+    hub.acknowledge(&sent[0]);
+    assert_eq!(time_to_bypass(&mut hub), 500);
+}
+
+#[test]
 fn a_neighbor_that_freezes_during_a_long_packet_is_bypassed_one_time_out_later() {
     let mut hub = sending(MEGABYTE);
     hub.wait_sending_to(800, &[1]);
