@@ -94,6 +94,8 @@ class Replica:
         """The headers of a stream don't say, so this is `None` until its first event."""
         self._has_all = False
         """Whether the present node has sent `live`."""
+        self._next_position = ""
+        """The node's last position. It takes effect when the values before it are merged."""
         self._live_until = _clock.now()
         self._lose(self._live_until)
 
@@ -229,7 +231,6 @@ class Replica:
         self._damaged: set[Name] = set()
         self._run: dict[Name, Event] = {}
         self._next_position = ""
-        """The node's last position. It takes effect when the values before it are merged."""
         self._has_all = self._is_trusted = self._is_usable = self._is_void = False
         self._recheck_at = math.inf
         """When to judge the values that the node lacks."""
