@@ -38,7 +38,7 @@ impl Life {
         assert!(Command::new("cp").args([GOSSIPERD, &program]).status().unwrap().success());
         let volume = |it| Volume::new(cluster.path(&format!("n{it}")), VOLUME_BYTES).unwrap();
         let volumes = (1..=NODES).map(volume).collect();
-        let retention = ["--retain-count", "3000", "--retain-topic", "ballast:count=6"];
+        let retention = ["--retain-count", "3000", "--retain-topic", "ballast:count=24"];
         let nodes =
             (1..=NODES).map(|it| network.node_of(&program, &cluster, it, &retention)).collect();
         Some(Self { nodes, volumes, cluster, network, pause })
@@ -80,14 +80,15 @@ impl Life {
         let backup = node.data.join("backup");
         fs::create_dir(&backup).unwrap();
         // The node first fills the room that its files have already, which is at most 32 MiB.
-        let is_full = (0..100).any(|_| {
+        let is_full = (0..400).any(|_| {
             for file in fs::read_dir(node.data.join("log")).unwrap().flatten() {
                 _ = fs::hard_link(file.path(), backup.join(file.file_name()));
             }
             volume.resize(volume.used());
             // If ballast expired on its way, subscribers of all topics would be told of a gap.
             let request = format!("POST /v1/topics/ballast/messages?reach={NODES}&timeout=10s");
-            let answer = node.api.call(&request, vec![0; 1 << 20]);
+            // The node's later messages wait behind its ballast. On a starved machine, a megabyte takes minutes on a lossy link.
+            let answer = node.api.call(&request, vec![0; 1 << 18]);
             answer.unwrap().0 == 503
         });
         assert!(is_full, "the node has stored 100 MiB on a full volume");

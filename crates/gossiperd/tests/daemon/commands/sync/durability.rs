@@ -163,7 +163,7 @@ impl Disk {
 }
 
 /// Replaces all files, and waits for the agent's report. The upload also has a file `marker-NUMBER`, by which a trace
-/// shows when the agent reports it.
+/// shows when the agent reports it. Returns whether the agent has accepted the files.
 fn upload(cluster: &Cluster, node: &Node, number: usize, subfolder: &str, text: &str) -> bool {
     let source = PathBuf::from(cluster.path(&format!("source-{number}")));
     fs::create_dir_all(source.join(subfolder)).unwrap();
@@ -173,9 +173,11 @@ fn upload(cluster: &Cluster, node: &Node, number: usize, subfolder: &str, text: 
     }
     fs::write(source.join(format!("marker-{number}")), text).unwrap();
     let (source, url) = (source.to_str().unwrap(), node.api.url());
-    run(&["upload", "t", source, "--prune", "--url", &url, "--timeout=2m", WAIT], "")
-        .status
-        .success()
+    let output = run(&["upload", "t", source, "--prune", "--url", &url, "--timeout=2m", WAIT], "");
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    // After a time-out, the agent is still in the middle of the batch.
+    assert!(output.status.success() || said.contains("failed: "), "no report in time: {said}");
+    output.status.success()
 }
 
 #[test]
