@@ -44,10 +44,9 @@ pub(crate) const RELAYED_INTERVAL: Duration = Duration::from_millis(250);
 /// two values on a link.
 const ADVANCES_FOR: Duration = Duration::from_secs(1);
 
-/// How many bytes a link sends before the next link gets its turn on the node's uplink. That is a datagram, and as much again for
-/// notices and acknowledgements.
+/// Links take turns on the node's uplink. A turn has one datagram, and the same size again for notices and acknowledgements.
 const TURN_BYTES: usize = 2_400;
-/// How long such a turn takes at most, and until the node has measured a link.
+/// The longest turn. A node that hasn't measured any link assumes this time.
 const TURN_MAX: Duration = Duration::from_millis(100);
 
 /// How many of a link's oldest values the node looks at to name them.
@@ -278,7 +277,7 @@ impl Node {
         if lingering < 2 || !self.bulk.has_notices {
             return Duration::ZERO;
         }
-        let fastest = self.links.values().filter_map(|link| Some(link.last_pace()?.worst)).min();
+        let fastest = self.fastest_pace(None);
         let turn = fastest.map_or(TURN_MAX, |pace| pace.time_for(TURN_BYTES).min(TURN_MAX));
         turn.saturating_mul(lingering - 1).min(STALL_MAX)
     }

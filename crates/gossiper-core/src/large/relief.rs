@@ -16,7 +16,7 @@ use core::mem;
 use core::time::Duration;
 
 use crate::large::bulk::RELAYED_INTERVAL;
-use crate::link::{Link, Oldest, Pace};
+use crate::link::{Oldest, Pace};
 use crate::node::Node;
 use crate::overlay::{LARGE, View as _};
 use crate::store::ValueIx;
@@ -281,9 +281,13 @@ impl Node {
 
     /// The last pace of this node's link to a peer. A link without one counts like the fastest link, apart from that to `slow_relay`.
     fn own_pace(&self, to: NodeId, slow_relay: Option<NodeId>) -> Option<Pace> {
-        let pace_of = |link: &Link| link.last_pace().map(|pace| pace.worst);
-        let others = self.links.iter().filter(|&(&peer, _)| Some(peer) != slow_relay);
-        let fastest = || others.filter_map(|(_, link)| pace_of(link)).min();
-        self.links.get(&to).and_then(|link| pace_of(link)).or_else(fastest)
+        let own = self.links.get(&to).and_then(|link| link.last_pace());
+        own.map(|pace| pace.worst).or_else(|| self.fastest_pace(slow_relay))
+    }
+
+    /// The last pace of this node's fastest link, apart from the link to `except`.
+    pub(crate) fn fastest_pace(&self, except: Option<NodeId>) -> Option<Pace> {
+        let others = self.links.iter().filter(|&(&peer, _)| Some(peer) != except);
+        others.filter_map(|(_, link)| Some(link.last_pace()?.worst)).min()
     }
 }
