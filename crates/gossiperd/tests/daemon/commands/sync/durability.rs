@@ -176,7 +176,7 @@ fn upload(cluster: &Cluster, node: &Node, number: usize, subfolder: &str, text: 
     let output = run(&["upload", "t", source, "--prune", "--url", &url, "--timeout=2m", WAIT], "");
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     // After a time-out, the agent is still in the middle of the batch.
-    assert!(output.status.success() || said.contains("failed: "), "no report in time: {said}");
+    assert!(output.status.success() || said.contains("failed: check"), "no report in time: {said}");
     output.status.success()
 }
 
