@@ -360,7 +360,8 @@ fn each_job_loses_nothing_when_its_node_is_killed() {
     let api = victim.lock().unwrap().api.clone();
     let keys = numbered("k", 150);
     let has_warned = std::cell::Cell::new(false);
-    let survive = |command: &str, input: &str, expected: &str| {
+    let pairs = Vec::from_iter(keys.iter().map(|key| format!("{key}=1")));
+    let survive = |command: &str, input: &str, expected: &[String]| {
         wait_until("the first node is current, so that commands prefer it", || {
             let head = String::from_iter(api.raw("HEAD /v1/members HTTP/1.0\r\n\r\n"));
             head.contains("gossiper-status: caught_up") && head.contains("gossiper-members-up: 3")
@@ -386,13 +387,14 @@ fn each_job_loses_nothing_when_its_node_is_killed() {
         wait_until("all agree", || {
             ids(&victim) == ids(&nodes[0]) && ids(&victim) == ids(&nodes[1])
         });
-        assert_eq!(export(&nodes[0]), expected);
+        // A node is catching up for a moment whenever a member connects, and then `export` refuses an empty topic.
+        assert_eq!(stdout(&["keys", "t", "--url", &nodes[0].api.url()], ""), expected);
     };
-    survive("import t", &file(&keys, "1"), &file(&keys, "1"));
+    survive("import t", &file(&keys, "1"), &pairs);
     let before = ids(&nodes[0]);
-    survive("republish t", "", &file(&keys, "1"));
+    survive("republish t", "", &pairs);
     assert!(are_all_new(&before, &ids(&nodes[0])));
-    survive("remove t --prefix k", "", "");
+    survive("remove t --prefix k", "", &[]);
     // The proxies' threads never end, so nothing would drop the node.
     victim.lock().unwrap().kill();
     assert!(has_warned.get());

@@ -198,7 +198,7 @@ fn a_rollback_and_a_removal_write_before_they_list_tombstones() {
     assert!(!attempt(&rollback, &url, "").status.success());
     assert_eq!(export(&a), file(&["a".into()], "good"));
     assert!(!attempt("remove t --prefix a --reach 2", &url, "").status.success());
-    assert_eq!(export(&a), "");
+    assert!(ids(&a).is_empty());
 }
 
 #[test]
