@@ -19,8 +19,8 @@ defaults:
     shell: bash
 
 env:
-  # This is the oldest Rust that the workbench allows. A newer Clippy could fail a change that has nothing to do with its lints.
-  RUSTUP_TOOLCHAIN: "1.95.0"
+  # This is the oldest Rust that the manifests allow. A newer Clippy could fail a change that has nothing to do with its lints.
+  RUSTUP_TOOLCHAIN: "1.100.1"
   CARGO_INCREMENTAL: "0"
 
 jobs:
@@ -37,6 +37,9 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
       - name: Install Rust and micromamba
         run: |
           rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt

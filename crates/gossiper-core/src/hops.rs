@@ -11,13 +11,13 @@ use crate::store::ValueIx;
 
 impl Node {
     /// Returns the nodes that get a value from this one. The list may include the sender.
-    pub(crate) fn next_hops(&self, value: ValueIx, from: Option<NodeId>) -> SmallVec<[NodeId; 8]> {
+    pub(crate) fn next_hops(&self, value: ValueIx, from: Option<NodeId>) -> SmallVec<NodeId, 8> {
         let mut hops = match self.own_tree(value) {
             Some(tree) => {
                 let hops = self.hops_of_large(value, &tree, from).into_iter();
                 hops.filter(|&to| !self.is_served(value, to)).collect()
             }
-            None => SmallVec::from_slice(&self.place.neighbors),
+            None => SmallVec::from(&self.place.neighbors[..]),
         };
         if self.overlay.has_zones() {
             hops.extend(self.overlay.across(&self.place, self.origin_of(value), from));

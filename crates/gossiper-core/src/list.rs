@@ -4,7 +4,7 @@ mod old;
 
 use alloc::boxed::Box;
 
-use smallvec::{Array, SmallVec};
+use smallvec::SmallVec;
 
 use self::old::Old;
 
@@ -20,17 +20,17 @@ pub(crate) trait Item: Copy {
 /// A list whose indices never change. Removed items soon take no memory, even if some items before
 /// them stay forever.
 #[derive(Debug)]
-pub(crate) struct List<A: Array> {
+pub(crate) struct List<T, const INLINE: usize> {
     /// The items from the index `first` on.
-    recent: SmallVec<A>,
+    recent: SmallVec<T, INLINE>,
     first: u64,
     /// How many of the recent items are removed.
     removed: u64,
     /// The earlier items that are left. A node has many lists, and few have any.
-    old: Option<Box<Old<A::Item>>>,
+    old: Option<Box<Old<T>>>,
 }
 
-impl<A: Array<Item: Item>> List<A> {
+impl<T: Item, const INLINE: usize> List<T, INLINE> {
     pub(crate) fn new() -> Self {
         Self { recent: SmallVec::new(), first: 0, removed: 0, old: None }
     }
@@ -40,14 +40,14 @@ impl<A: Array<Item: Item>> List<A> {
         self.first + self.recent.len() as u64
     }
 
-    pub(crate) fn push(&mut self, item: A::Item) {
+    pub(crate) fn push(&mut self, item: T) {
         if self.recent.len() == self.recent.capacity() && self.recent.len() >= DOUBLES_UPTO {
             self.recent.reserve_exact(self.recent.len() / 4);
         }
         self.recent.push(item);
     }
 
-    pub(crate) fn get(&self, index: u64) -> Option<A::Item> {
+    pub(crate) fn get(&self, index: u64) -> Option<T> {
         let item = match index.checked_sub(self.first) {
             Some(at) => self.recent.get(at as usize),
             None => self.old.as_ref()?.get(index),
@@ -55,7 +55,7 @@ impl<A: Array<Item: Item>> List<A> {
         item.copied().filter(|item| !item.is_removed())
     }
 
-    pub(crate) fn get_mut(&mut self, index: u64) -> Option<&mut A::Item> {
+    pub(crate) fn get_mut(&mut self, index: u64) -> Option<&mut T> {
         let item = match index.checked_sub(self.first) {
             Some(at) => self.recent.get_mut(at as usize),
             None => self.old.as_mut()?.get_mut(index),
@@ -64,7 +64,7 @@ impl<A: Array<Item: Item>> List<A> {
     }
 
     /// Returns the items with indices from `start` to before `end`, in order.
-    pub(crate) fn range(&self, start: u64, end: u64) -> impl Iterator<Item = (u64, A::Item)> {
+    pub(crate) fn range(&self, start: u64, end: u64) -> impl Iterator<Item = (u64, T)> {
         let (start, end) = (start.min(self.len()), end.min(self.len()));
         let end = end.max(start);
         let old = self.old.iter().flat_map(move |old| old.range(start, end));
@@ -81,7 +81,7 @@ impl<A: Array<Item: Item>> List<A> {
                 old.remove(index);
             }
         } else if let Some(item) = self.get_mut(index) {
-            *item = A::Item::REMOVED;
+            *item = T::REMOVED;
             self.removed += 1;
             self.trim();
         }
@@ -123,7 +123,7 @@ impl<A: Array<Item: Item>> List<A> {
             return;
         };
         if (skipped as usize) < self.recent.len() {
-            self.recent.extend(core::iter::repeat_n(A::Item::REMOVED, skipped as usize));
+            self.recent.extend(core::iter::repeat_n(T::REMOVED, skipped as usize));
             self.removed += skipped;
             self.trim();
         } else {
@@ -162,7 +162,7 @@ mod tests {
         fn a_list_is_a_map_with_rising_keys(
             changes in proptest::collection::vec((0..6_u8, 0..200_u64), 0..300),
         ) {
-            let (mut list, mut model, mut len) = (List::<[u8; 4]>::new(), BTreeMap::new(), 0);
+            let (mut list, mut model, mut len) = (List::<u8, 4>::new(), BTreeMap::new(), 0);
             for (kind, number) in changes {
                 match kind {
                     0..=2 => {
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn removed_items_take_no_memory_behind_one_that_stays() {
-        let mut list = List::<[u8; 4]>::new();
+        let mut list = List::<u8, 4>::new();
         for index in 0..100_000 {
             list.push(7);
             if index > 10 {
@@ -207,7 +207,7 @@ mod tests {
     fn old_items_can_be_changed_and_removed_in_any_order_however_far_apart_they_are() {
         let mut rng = Rng::new(1);
         for _ in 0..20 {
-            let (mut list, mut model) = (List::<[u8; 4]>::new(), BTreeMap::new());
+            let (mut list, mut model) = (List::<u8, 4>::new(), BTreeMap::new());
             for item in 0..60 {
                 model.insert(list.len(), item);
                 list.push(item);

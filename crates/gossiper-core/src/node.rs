@@ -423,7 +423,6 @@ impl Node {
     }
 
     /// All other members that are up, sorted.
-    #[must_use]
     pub fn peers(&self) -> impl ExactSizeIterator<Item = NodeId> {
         self.members.peers()
     }

@@ -19,7 +19,7 @@ pub struct Payload(Content);
 enum Content {
     Here {
         // Most values are small. Up to 24 bytes inline save two allocations per message.
-        bytes: SmallVec<[u8; 24]>,
+        bytes: SmallVec<u8, 24>,
         key: Option<Box<[u8]>>,
     },
     Kept {
@@ -32,14 +32,14 @@ impl Payload {
     /// Creates a payload that is its own key.
     #[must_use]
     pub fn new(bytes: &[u8]) -> Self {
-        Self(Content::Here { bytes: SmallVec::from_slice(bytes), key: None })
+        Self(Content::Here { bytes: bytes.into(), key: None })
     }
 
     /// Creates a payload that is the same as every other one with this `key`.
     #[must_use]
     pub fn with_key(bytes: &[u8], key: &[u8]) -> Self {
         let key = (bytes != key).then(|| key.into());
-        Self(Content::Here { bytes: SmallVec::from_slice(bytes), key })
+        Self(Content::Here { bytes: bytes.into(), key })
     }
 
     /// Creates a payload of `len` bytes that the host keeps.

@@ -89,7 +89,7 @@ impl Item for Entry {
 #[derive(Debug)]
 pub(crate) struct Store {
     arena: Vec<u8>,
-    entries: List<[Entry; 1]>,
+    entries: List<Entry, 1>,
     /// The keys of payloads that aren't their own key.
     keys: BTreeMap<u64, Box<[u8]>>,
     index: HashTable<u32>,
@@ -288,7 +288,7 @@ impl Entry {
     }
 }
 
-fn bytes_at<'a>(arena: &'a [u8], entries: &List<[Entry; 1]>, ix: u64) -> &'a [u8] {
+fn bytes_at<'a>(arena: &'a [u8], entries: &List<Entry, 1>, ix: u64) -> &'a [u8] {
     let Some(entry) = entries.get(ix).filter(|entry| entry.delivery & KEPT_BIT == 0) else {
         return &[];
     };
@@ -297,7 +297,7 @@ fn bytes_at<'a>(arena: &'a [u8], entries: &List<[Entry; 1]>, ix: u64) -> &'a [u8
 
 fn key_at<'a>(
     arena: &'a [u8],
-    entries: &List<[Entry; 1]>,
+    entries: &List<Entry, 1>,
     keys: &'a BTreeMap<u64, Box<[u8]>>,
     ix: u64,
 ) -> &'a [u8] {

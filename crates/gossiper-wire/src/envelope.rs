@@ -40,7 +40,7 @@ pub struct Envelope<'a> {
 
 /// The texts of a body's own fields that the protocol knows. Of two equal keys the last counts, as
 /// in Python, so there are never more than there are names.
-type OwnFields<'a> = SmallVec<[(Field, &'a str); 4]>;
+type OwnFields<'a> = SmallVec<(Field, &'a str), 4>;
 
 impl<'a> Envelope<'a> {
     /// Reads a line, with or without its line feed: once for its members, and the body once more

@@ -232,7 +232,7 @@ fn rerun(args: &CheckArgs, file: &Path) -> Result<u8, Failure> {
     let (SearchArgs { time_limit, clock, .. }, mut options) = (&args.search, Options::default());
     options.time_limit =
         if *time_limit == options.time_limit { saved.time_limit() } else { *time_limit };
-    let timing = Some(clock.timing()).filter(|_| clock.real_time || clock.is_virtual());
+    let timing = (clock.real_time || clock.is_virtual()).then(|| clock.timing());
     let (_strays, progress) = (Strays::adopt(), Progress::start());
     let search = Search {
         timing: timing.unwrap_or_else(|| saved.timing()).in_any_language(),

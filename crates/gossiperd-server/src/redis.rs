@@ -174,7 +174,7 @@ impl Node {
 
 async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sender<()>) {
     let (warning, mut arrival) = (Warning::default(), Arrival::default());
-    for id in 1.. {
+    for id in 1..=u64::MAX {
         let client = connections::next_client(&listener, &shared.http, &warning);
         let (stream, peer) = arrival.watch(&shared, || arrival::is_empty(&listener), client).await;
         if connections::is_in_reserve(&stream) {

@@ -152,8 +152,9 @@ impl Node {
             let id_of = |value| self.store.name(value).map(|name| self.streams.id_of(name));
             link.on_digest(|value| id_of(value).is_some_and(has));
         }
+        let awaited = self.take_awaited(to, has);
         // Without rounds, no later digest would ask for a value that fails to arrive.
-        let awaited = Some(self.take_awaited(to, has)).filter(|_| self.next_round().is_some());
+        let awaited = self.next_round().is_some().then_some(awaited);
         let mut transfer = self.transfers.remove(&to).unwrap_or_else(Transfer::new);
         transfer.on_digest(has, self.now, self.config.ack_timeout);
         transfer.sent.insert(own, u64::MAX);

@@ -13,7 +13,7 @@ use crate::{NodeId, StreamDigest};
 pub(super) struct Stream {
     pub(super) id: (NodeId, u64),
     /// The payloads of the rumors 1, 2, 3 … up to the first gap. Forgotten ones are removed.
-    values: List<[ValueIx; 2]>,
+    values: List<ValueIx, 2>,
     /// The rumors after the first gap, if there is one.
     beyond: Option<Box<Beyond>>,
     /// Whether digests and summaries [leave it out](super::retire).

@@ -186,7 +186,7 @@ impl CompareArgs {
             values: self.values as u32,
             time_limit,
             latency_ms: self.latency,
-            topology: Some(self.topology).filter(|_| !self.no_topology),
+            topology: (!self.no_topology).then_some(self.topology),
             drive: self.drive.clone(),
             every: self.every,
         })

@@ -118,7 +118,7 @@ impl<'a> Rust<'a> {
         let selection = format!("--{}={}", target.kind[0], target.name);
         let args = ["build", "--message-format=json-render-diagnostics", &selection];
         // A folder is built as by `cargo run` there, with the features of all its default members.
-        let messages = self.cargo(&args, Some(package).filter(|_| self.is_source_file()))?;
+        let messages = self.cargo(&args, self.is_source_file().then_some(package))?;
         messages
             .lines()
             .filter_map(|line| serde_json::from_str::<Artifact>(line).ok())

@@ -58,8 +58,8 @@ mod tests {
             let (kills, others) = split(draw_spaced(&config, seed).unwrap());
             prop_assert_eq!(others, split(config.draw(seed).unwrap()).1);
             prop_assert_eq!(kills[0].at_ms, 1000);
-            for pair in kills[1..].chunks_exact(2) {
-                prop_assert!(pair[0].at_ms + 1000 <= pair[1].at_ms);
+            for [first, second] in kills[1..].as_chunks().0 {
+                prop_assert!(first.at_ms + 1000 <= second.at_ms);
             }
         }
     }

@@ -189,7 +189,7 @@ impl FromStr for Crash {
                 return Err(format!("{problem}: write a node such as n1, or 100%"));
             }
             ("hub", _) => Some(Victims::Hub),
-            (_, Some(share)) => Some(Victims::Share(share)).filter(|_| share > 0.0),
+            (_, Some(share)) => (share > 0.0).then_some(Victims::Share(share)),
             _ => who.strip_prefix('n').and_then(|node| node.parse().ok()).map(Victims::Node),
         };
         let victims = victims.ok_or_else(|| {

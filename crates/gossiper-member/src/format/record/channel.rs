@@ -257,7 +257,7 @@ mod tests {
         let lifetime = Lifetime::new(Duration::from_secs(60));
         let (mut batch, mut single) = (ShortLivedBatch::default(), Vec::new());
         for (count, len) in (1..).zip([3, 0, 20_000, 1]) {
-            let (payload, channel) = (vec![7; len], Some(&b"room"[..]).filter(|_| len > 1));
+            let (payload, channel) = (vec![7; len], (len > 1).then_some(&b"room"[..]));
             let fields = || ShortLived { lifetime, channel, is_sharded: false, author: None };
             batch.push("t", 1, &payload, fields());
             single.push(Record::short_lived("t", 1, &payload, fields()));

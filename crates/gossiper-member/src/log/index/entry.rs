@@ -60,14 +60,14 @@ impl Entry {
 
     fn append_as(&self, kind: u8, store: &mut Store) -> io::Result<Location> {
         let RumorId { origin, incarnation, sequence } = self.id;
-        let mut head = SmallVec::<[u8; 256]>::new();
+        let mut head = SmallVec::<u8, 256>::new();
         for number in
             [self.offset.0, self.position.map_or(0, |it| it.0), origin.0, incarnation, sequence]
         {
-            head.extend_from_slice(&number.to_le_bytes());
+            head.extend(number.to_le_bytes());
         }
         let (bytes, split) = (self.record.as_bytes(), self.record.payload_start().min(HEAD_MAX));
-        head.extend_from_slice(&bytes[..split]);
+        head.extend(&bytes[..split]);
         let body = bytes.slice(split..);
         store.append(kind, &head, &body)
     }

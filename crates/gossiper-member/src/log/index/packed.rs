@@ -28,12 +28,12 @@ pub(crate) struct Packed<C>(Option<Box<Filled<C>>>);
 
 #[derive(Debug, Default)]
 struct Filled<C> {
-    chunks: SmallVec<[C; 1]>,
+    chunks: SmallVec<C, 1>,
     len: usize,
 }
 
 /// The entries of a chunk. A single one takes no allocation of its own, because many topics have only one key.
-type List<T> = SmallVec<[T; 1]>;
+type List<T> = SmallVec<T, 1>;
 
 /// A [`Packed`] map whose values contain their keys.
 pub(crate) type PackedSet<T> = Packed<List<T>>;

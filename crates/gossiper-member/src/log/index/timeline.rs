@@ -213,7 +213,7 @@ pub(crate) struct Front {
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
     /// There is only one, unless old messages have arrived after newer ones, as after a partition.
-    runs: SmallVec<[VecDeque<Item>; 1]>,
+    runs: SmallVec<VecDeque<Item>, 1>,
     passed: PackedSet<Item>,
     sums: Sums,
 }

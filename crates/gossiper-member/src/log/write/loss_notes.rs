@@ -87,8 +87,9 @@ impl Writer {
         self.awaited =
             broad.all().iter().flat_map(|it| &it.lost).flat_map(Progress::ids).copied().collect();
         let missed = store.note(MISSED).map_or(&[][..], |note| note);
-        let latest =
-            Notices::from_iter(missed.chunks_exact(8).map(|mut it| Position(it.get_u64_le())));
+        let latest = Notices::from_iter(
+            missed.as_chunks().0.iter().map(|&it| Position(u64::from_le_bytes(it))),
+        );
         let held = self.order.held();
         let mut index = self.log.lock();
         let mut outdated = Vec::new();
@@ -262,7 +263,7 @@ fn decode_previous(mut note: Reader) -> Result<PreviousValues, Malformed> {
 /// At a start: whether the last one was that of an earlier release.
 fn has_earlier_release_run(store: &Store) -> bool {
     let [checked, epochs] = [CHECKED, EPOCHS].map(|name| store.note(name).map_or(&[][..], |it| it));
-    !checked.chunks_exact(8).any(|known| known == hash(epochs).to_le_bytes())
+    !checked.as_chunks().0.contains(&hash(epochs).to_le_bytes())
 }
 
 fn encode_ranges(ranges: impl IntoIterator<Item = (u64, u64)>) -> Bytes {
@@ -271,7 +272,8 @@ fn encode_ranges(ranges: impl IntoIterator<Item = (u64, u64)>) -> Bytes {
 
 fn decode_ranges(note: &[u8]) -> Ranges {
     let mut ranges = Ranges::default();
-    for mut range in note.chunks_exact(16) {
+    for range in note.as_chunks::<16>().0 {
+        let mut range = &range[..];
         ranges.add((range.get_u64_le(), range.get_u64_le()));
     }
     ranges

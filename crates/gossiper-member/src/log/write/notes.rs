@@ -198,7 +198,8 @@ pub(super) fn encode_id(id: RumorId, position: Position) -> impl Iterator<Item =
 }
 
 pub(super) fn decode_ids(bytes: &[u8]) -> impl Iterator<Item = (RumorId, Position)> {
-    bytes.chunks_exact(32).map(|mut numbers| {
+    bytes.as_chunks::<32>().0.iter().map(|numbers| {
+        let mut numbers = &numbers[..];
         let [origin, incarnation, sequence, position] = [(); 4].map(|()| numbers.get_u64_le());
         (RumorId { origin: NodeId(origin), incarnation, sequence }, Position(position))
     })

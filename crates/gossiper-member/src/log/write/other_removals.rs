@@ -32,17 +32,17 @@ impl Writer {
     pub(super) fn load_other_removals(&mut self) -> io::Result<()> {
         let [noted, epochs, mark, marks] = [RETENTION, EPOCHS, MARK, MARKS]
             .map(|name| self.note(name).cloned().unwrap_or_default());
-        let mut hashes = noted.chunks_exact(8);
-        let has_same_settings = hashes.next() == Some(&self.settings_hash()[..]);
-        let has_earlier_release_run = !hashes.any(|it| it == hash(&epochs).to_le_bytes());
+        let (hashes, rest) = noted.as_chunks::<8>();
+        let mut hashes = hashes.iter();
+        let has_same_settings = hashes.next() == Some(&self.settings_hash());
+        let has_earlier_release_run = !hashes.any(|&it| it == hash(&epochs).to_le_bytes());
         if has_earlier_release_run {
             self.forget_share();
         }
-        let keeps_marks =
-            !has_earlier_release_run && hashes.remainder() == KEEPS_ALLOWANCE_AND_MARKS;
+        let keeps_marks = !has_earlier_release_run && rest == KEEPS_ALLOWANCE_AND_MARKS;
         self.load_given_up(keeps_marks)?;
         let is_unchanged = has_same_settings && !has_earlier_release_run;
-        if !is_unchanged || hashes.remainder().is_empty() {
+        if !is_unchanged || rest.is_empty() {
             self.forget_allowance();
         }
         if !is_unchanged {

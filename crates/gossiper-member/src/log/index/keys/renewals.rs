@@ -50,7 +50,7 @@ impl Keys {
     /// The value of a key, if a write repeats its payload and its TTL. `write` reads a payload, so this calls it last.
     pub(crate) fn renewed(&self, key: &str, write: impl FnOnce() -> Option<Held>) -> Option<Value> {
         let is_repeated = self.content(key)?.hash == write()?.hash;
-        Some(self.values.get(key)?.1).filter(|_| is_repeated)
+        is_repeated.then_some(self.values.get(key)?.1)
     }
 
     /// The position of a key's value, if that value is a renewal.

@@ -141,7 +141,7 @@ impl Overtaking {
         let (mut due, mut expired, mut done) = (Vec::new(), None, None);
         while let Some(first) = self.first_after(done) {
             let (id, published) = (first.id, first.predecessor_published);
-            let awaited = Some(first.predecessor).filter(|_| !self.has_passed(first, outline));
+            let awaited = (!self.has_passed(first, outline)).then_some(first.predecessor);
             if awaited.is_some() && !horizon.hides(sources, id, published) {
                 if published + first.record.lifetime().map_or(0, Lifetime::ms) > sources.log_time()
                 {
