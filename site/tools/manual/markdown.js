@@ -40,33 +40,43 @@ export function fenced(language, code) {
 export const plain = (inline) => (inline.children ?? [])
   .map(({ type, content }) => (type.endsWith("break") ? " " : type === "text" || type === "code_inline" ? content : "")).join("");
 
+/** @param {Token} token @param {string} name */
+const attributeOf = (token, name) => String(token.attrGet(name) ?? "");
+
+/**
+ * Eleventy passes a page's data as `env`. While the pages are still being collected, there is none.
+ * @param {unknown} env
+ */
+const pageOf = (env) => /** @type {{ address: string, links?: Record<string, string> }} */ (env);
+
 /** `at` is the index of the heading's first token. @param {Token[]} tokens */
 export const headings = (tokens) => tokens.flatMap((token, at) =>
-  token.type === "heading_open" ? [{ at, tag: token.tag, id: token.attrGet("id") ?? "", text: plain(tokens[at + 1]) }] : []);
+  token.type === "heading_open" ? [{ at, tag: token.tag, id: attributeOf(token, "id"), text: plain(tokens[at + 1]) }] : []);
 
 /** @param {Token[]} tokens */
 const linkTokens = (tokens) => tokens.flatMap((token) => token.children ?? []).filter((token) => token.type in LINK_ATTRIBUTES);
 
 /** The targets of links and images, as they are written. @param {Token[]} tokens */
-export const linksIn = (tokens) => linkTokens(tokens).map((token) => token.attrGet(LINK_ATTRIBUTES[token.type]) ?? "");
+export const linksIn = (tokens) => linkTokens(tokens).map((token) => attributeOf(token, LINK_ATTRIBUTES[token.type]));
 
 markdown.core.ruler.push("anchors", ({ tokens }) => {
   const slugger = new GithubSlugger();
   for (const { at, text } of headings(tokens)) tokens[at].attrSet("id", slugger.slug(text));
 });
 
-// Eleventy passes a page's data as `env`. While the pages are still being collected, there is none.
 markdown.core.ruler.push("addresses", ({ tokens, env }) => {
+  const page = pageOf(env);
   for (const token of linkTokens(tokens)) {
     const attribute = LINK_ATTRIBUTES[token.type];
-    const address = env.links?.[token.attrGet(attribute) ?? ""];
-    if (address) token.attrSet(attribute, between(env.address, address));
+    const address = page.links?.[attributeOf(token, attribute)];
+    if (address) token.attrSet(attribute, between(page.address, address));
   }
 });
 
 const { rules } = markdown.renderer;
-rules.heading_close = (tokens, at, _options, { address }) => {
-  const id = markdown.utils.escapeHtml(tokens[at - 2].attrGet("id") ?? "");
+rules.heading_close = (tokens, at, _options, env) => {
+  const { address } = pageOf(env);
+  const id = markdown.utils.escapeHtml(attributeOf(tokens[at - 2], "id"));
   const task = TASK_HEADINGS.get(`${address}#${id}`);
   const anchor = `<a class="anchor" href="#${id}" aria-label="Link to this section"></a></${tokens[at].tag}>\n`;
   return task ? `${anchor}<p><a class="task" href="${between(address, WORKBENCH)}#task=${task}">Open this task in the workbench</a></p>\n` : anchor;
