@@ -41,10 +41,16 @@ impl<T: Item, const INLINE: usize> List<T, INLINE> {
     }
 
     pub(crate) fn push(&mut self, item: T) {
-        if self.recent.len() == self.recent.capacity() && self.recent.len() >= DOUBLES_UPTO {
-            self.recent.reserve_exact(self.recent.len() / 4);
-        }
+        self.reserve(1);
         self.recent.push(item);
+    }
+
+    /// By itself, a `SmallVec` that has been shrunk can grow to four times its size at once.
+    fn reserve(&mut self, count: usize) {
+        let len = self.recent.len();
+        if len + count > self.recent.capacity() {
+            self.recent.reserve_exact(count.max(if len < DOUBLES_UPTO { len } else { len / 4 }));
+        }
     }
 
     pub(crate) fn get(&self, index: u64) -> Option<T> {
@@ -123,6 +129,7 @@ impl<T: Item, const INLINE: usize> List<T, INLINE> {
             return;
         };
         if (skipped as usize) < self.recent.len() {
+            self.reserve(skipped as usize);
             self.recent.extend(core::iter::repeat_n(T::REMOVED, skipped as usize));
             self.removed += skipped;
             self.trim();
@@ -200,6 +207,23 @@ mod tests {
         }
         assert_eq!(list.get(0), Some(7));
         assert!(list.recent.capacity() < 100, "{}", list.recent.capacity());
+    }
+
+    #[test]
+    fn a_full_list_at_most_doubles_and_a_long_one_grows_by_a_quarter() {
+        for (len, most) in [(5, 10), (3_000, 6_000), (600_000, 750_000)] {
+            for skips in [false, true] {
+                let mut list = List::<u8, 4>::new();
+                (0..len).for_each(|_| list.push(7));
+                list.recent.shrink_to_fit();
+                if skips {
+                    list.skip_to(len + 1)
+                } else {
+                    list.push(7)
+                }
+                assert!(list.recent.capacity() <= most, "{len} grew to {}", list.recent.capacity());
+            }
+        }
     }
 
     /// Chunks shrink and join as their items go, but each one spans only 2^32 indices.

@@ -64,10 +64,10 @@ impl Entry {
         for number in
             [self.offset.0, self.position.map_or(0, |it| it.0), origin.0, incarnation, sequence]
         {
-            head.extend(number.to_le_bytes());
+            head.extend_from_slice_copy(&number.to_le_bytes());
         }
         let (bytes, split) = (self.record.as_bytes(), self.record.payload_start().min(HEAD_MAX));
-        head.extend(&bytes[..split]);
+        head.extend_from_slice_copy(&bytes[..split]);
         let body = bytes.slice(split..);
         store.append(kind, &head, &body)
     }
