@@ -403,3 +403,13 @@ fn lines_of_the_cases_are_read_and_answers_are_printed_again() {
         }
     }
 }
+
+/// From version 1.0.157 on, `serde_json` refuses this key in a `RawValue`, so Cargo.lock keeps an earlier version.
+#[test]
+fn a_value_may_have_the_key_that_serde_json_uses_internally() {
+    let value = r#"{"$serde_json::private::RawValue":"x"}"#;
+    let line =
+        format!(r#"{{"src":"c1","dest":"n1","body":{{"type":"broadcast","message":{value}}}}}"#);
+    Envelope::decode(line.as_bytes()).unwrap().body().unwrap();
+    assert_eq!(Value::parse(value).unwrap().key(), value);
+}
