@@ -36,8 +36,8 @@ impl Stderr {
 
 impl<T> Stderr<T> {
     pub(super) fn push_at(&mut self, at: T, mut line: String) {
-        let end = (0..=line.len().min(LINE_BYTES_MAX)).rfind(|&it| line.is_char_boundary(it));
-        line.truncate(line[..end.unwrap_or(0)].trim_end().len());
+        let end = line.floor_char_boundary(LINE_BYTES_MAX);
+        line.truncate(line[..end].trim_end().len());
         self.tracebacks.push(&line);
         // The host has asked for Rust's backtraces, so they are no part of the node's log.
         if rust::begins_backtrace(&line) || !self.backtrace.is_empty() && rust::is_frame(&line) {

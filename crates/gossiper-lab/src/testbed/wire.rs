@@ -143,9 +143,7 @@ impl<M: Clone> Wire<M> {
         if self.faults.is_holding {
             self.network.drain().into_iter().for_each(|envelope| self.put_on_hold(now, envelope));
         }
-        while self.resumed.front().is_some_and(|(due, _)| *due <= now)
-            && let Some((due, envelope)) = self.resumed.pop_front()
-        {
+        while let Some((due, envelope)) = self.resumed.pop_front_if(|(due, _)| *due <= now) {
             let cause = match (envelope.from, envelope.to) {
                 (Address::Node(from), Address::Node(to)) if self.faults.rules.is_cut(from, to) => {
                     Some(Cause::Cut)

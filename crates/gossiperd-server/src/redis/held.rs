@@ -80,8 +80,8 @@ impl Held {
         queue: &mut VecDeque<Arc<Frame>>,
     ) {
         self.counts[(ticket.0 - self.released) as usize].reply = Some(reply);
-        while self.counts.front().is_some_and(|count| count.reply.is_some())
-            && let Some(Count { reply, later, .. }) = self.counts.pop_front()
+        while let Some(Count { reply, later, .. }) =
+            self.counts.pop_front_if(|count| count.reply.is_some())
         {
             queue.extend(reply.into_iter().chain(later));
             self.released += 1;

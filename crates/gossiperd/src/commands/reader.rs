@@ -69,8 +69,8 @@ impl<'a> Reader<'a> {
 
     fn advance(&mut self) {
         let bytes = output::arrived();
-        while self.printed.front().is_some_and(|mark| mark.bytes <= bytes) {
-            self.arrived = self.printed.pop_front();
+        while let Some(mark) = self.printed.pop_front_if(|mark| mark.bytes <= bytes) {
+            self.arrived = Some(mark);
         }
     }
 
