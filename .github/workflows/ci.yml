@@ -19,7 +19,7 @@ defaults:
     shell: bash
 
 env:
-  # This is the oldest Rust that the manifests allow. A newer Clippy could fail a change that has nothing to do with its lints.
+  # The manifests require this Rust. A newer Clippy could fail a change that has nothing to do with its lints.
   RUSTUP_TOOLCHAIN: "1.100.1"
   CARGO_INCREMENTAL: "0"
 

@@ -1,9 +1,9 @@
 // Follows the topic `t` at a stream's URL with npm's `eventsource`, and prints the payloads as JSON.
-// The connection breaks before each message. The arguments are the two URLs, and the payloads.
+// The connection breaks before each message. The arguments are the package's name, the two URLs,
+// and the payloads.
 
-import { EventSource } from "eventsource";
-
-const [streamUrl, publishUrl, ...payloads] = process.argv.slice(2);
+const [library, streamUrl, publishUrl, ...payloads] = process.argv.slice(2);
+const { EventSource } = await import(library);
 const unpublished = [...payloads];
 let connections = 0;
 

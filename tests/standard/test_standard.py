@@ -82,10 +82,11 @@ def test_httpx_sse_does_not_take_a_heartbeat_for_a_message(url):
 
 # On the second route, a position has no data, and version 4 of `eventsource` ignores such an id.
 @pytest.mark.parametrize("path", ["/v1/events?topic=t", "/v1/topics/t/events?from=start"])
-def test_eventsource_misses_nothing_between_connections(cluster, path):
+@pytest.mark.parametrize("library", ["eventsource", "eventsource-4"])
+def test_eventsource_misses_nothing_between_connections(cluster, library, path):
     url = cluster.node().url
     program = Path(__file__).with_name("eventsource.js")
-    command = ["node", program, url + path, f"{url}/v1/topics/t/messages", *TEXTS]
+    command = ["node", program, library, url + path, f"{url}/v1/topics/t/messages", *TEXTS]
     assert json.loads(subprocess.check_output(command, timeout=100)) == TEXTS
 
 
