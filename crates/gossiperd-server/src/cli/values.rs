@@ -8,8 +8,11 @@ use bytesize::ByteSize;
 
 /// A number of bytes, with or without a unit: `4GB` is 4,000,000,000, and `4GiB` is 4,294,967,296.
 pub fn size(text: &str) -> Result<u64, &'static str> {
-    let size = text.parse().map(|ByteSize(bytes)| bytes);
-    size.map_err(|_| "write a size such as 500kB, 4GB, or 4GiB, or a number of bytes")
+    // `ByteSize` would take `1.5` for one byte, and refuse a no-break space before the unit.
+    let lacks_unit = text.contains('.') && !text.contains(char::is_alphabetic);
+    let size = text.replace(char::is_whitespace, " ").parse().ok().filter(|_| !lacks_unit);
+    size.map(|ByteSize(bytes)| bytes)
+        .ok_or("write a size such as 500kB, 4GB, or 4GiB, or a number of bytes")
 }
 
 /// A whole number, 0 included.
@@ -46,13 +49,14 @@ mod tests {
             ("500kB", 500_000),
             ("4GB", 4_000_000_000),
             ("4 gb", 4_000_000_000),
+            ("4\u{a0}GB", 4_000_000_000),
             ("4G", 4_000_000_000),
             ("4GiB", 4 << 30),
             ("1.5MiB", 3 << 19),
         ] {
             assert_eq!(size(text), Ok(bytes), "{text}");
         }
-        for text in ["", "GB", "-1", "-1GB", "4 gigs", "1,5GB", "1.5", "4GB4"] {
+        for text in ["", "GB", "-1", "-1GB", "4 gigs", "1,5GB", "1.5", "1.5 ", "2.", "4GB4"] {
             assert!(size(text).is_err(), "{text}");
         }
     }
