@@ -25,6 +25,8 @@ async function breakingFetch(url, options) {
 }
 
 const source = new EventSource(streamUrl, { fetch: breakingFetch });
+// Version 5 lets the process exit while it waits to reconnect.
+const keepAlive = setInterval(() => {}, 60_000);
 const received = [];
 source.onmessage = ({ data }) => received.push(JSON.parse(data).payload);
 while (received.length < payloads.length) {
@@ -33,4 +35,5 @@ while (received.length < payloads.length) {
   );
 }
 source.close();
+clearInterval(keepAlive);
 console.log(JSON.stringify(received));
