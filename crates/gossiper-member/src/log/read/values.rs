@@ -135,10 +135,13 @@ impl Log {
         renewal.is_some_and(|position| index.messages.id(position) == Some(id))
     }
 
-    /// Whether a key is at least as new here, and the message that decides it is intact.
-    pub(crate) fn has_applied(&self, state: &KeyState) -> bool {
+    /// Whether the change `id` decides its key here, or the key is at least as new as `state`. The message that decides the key
+    /// must be intact.
+    pub(crate) fn has_applied(&self, id: RumorId, state: &KeyState) -> bool {
         let applied = self.lock().applied(&state.topic, &state.key);
-        applied.is_some_and(|rank| rank >= state.rank && !self.damaged_ids().contains(&rank.1))
+        applied.is_some_and(|rank| {
+            (rank.1 == id || rank >= state.rank) && !self.damaged_ids().contains(&rank.1)
+        })
     }
 
     /// The first `limit` tombstones after a key, among the keys that begin with a prefix.

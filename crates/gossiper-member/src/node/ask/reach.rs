@@ -195,7 +195,7 @@ impl Reach {
                 cx.batch.tasks.push(Task::StoreHidden);
                 cx.batch.packets.push((to, packet));
             }
-            Some(key) if holds || cx.log.has_applied(&key) => {
+            Some(key) if holds || cx.log.has_applied(id, &key) => {
                 cx.batch.confirmations.push(Confirmation { id, key, to, packet });
             }
             key => self.await_message(cx, from, query, (id, key)),

@@ -16,7 +16,7 @@ use crate::format::packet::{KeyState, Packet};
 use crate::format::record::Record;
 use crate::format::values::Exchange;
 use crate::model::numbers::Version;
-use crate::model::random::Random;
+use crate::model::random::{Random, hash};
 use crate::model::retention::{Retention, Retentions};
 use crate::node::{Input, Need};
 
@@ -192,6 +192,12 @@ fn play(random: &mut Random) {
 #[test]
 fn a_member_answers_for_a_change_exactly_when_it_has_applied_that_change_or_a_newer_one() {
     for_cases(12, play);
+}
+
+/// The retry asks with the rank of the topic's removal, which the other members lack.
+#[test]
+fn a_member_with_the_preview_of_a_change_answers_for_a_retry_after_a_removal() {
+    play(&mut Random(hash(17_994_070_473_698, 1)));
 }
 
 #[test]

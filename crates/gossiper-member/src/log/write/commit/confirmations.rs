@@ -13,7 +13,7 @@ const KEPT_FOR: Duration = Duration::from_secs(2);
 /// A packet that leaves when a change is no longer hidden, or when its key has a state that is at least as new.
 #[derive(Debug)]
 pub struct Confirmation<P> {
-    /// The change. By the end of the batch, the log must have it, or must have reached the key's state.
+    /// The change. By the end of the batch, the log must have it, or must have applied it or the key's state.
     pub id: RumorId,
     /// The key's state at the member that asks.
     pub key: KeyState,
@@ -45,7 +45,7 @@ impl<P> Confirmations<P> {
     /// Takes the packets that may leave. The writer must have written everything that it has staged, and synced all changes.
     pub(super) fn take_due(&mut self, writer: &Writer) -> Vec<(NodeId, P)> {
         let is_due = |(_, Confirmation { id, key, .. }): &mut (Instant, Confirmation<P>)| {
-            !writer.is_hidden(*id) || writer.log().has_applied(key)
+            !writer.is_hidden(*id) || writer.log().has_applied(*id, key)
         };
         self.0.extract_if(.., is_due).map(|(_, it)| (it.to, it.packet)).collect()
     }
