@@ -13,7 +13,7 @@ const KEPT_FOR: Duration = Duration::from_secs(2);
 /// A packet that leaves when a change is no longer hidden, or when its key has a state that is at least as new.
 #[derive(Debug)]
 pub struct Confirmation<P> {
-    /// The change. By the end of the batch, the log must have it, or must have applied it or the key's state.
+    /// The change. By the end of the batch, the log must hold its message, or `Log::has_applied` must be true.
     pub id: RumorId,
     /// The key's state at the member that asks.
     pub key: KeyState,
