@@ -68,14 +68,41 @@ impl Gossiper {
         zones: usize,
         time: Duration,
     ) -> ZoneReach {
+        self.reach_of_state(id, self.key_after(id), Goal::Any { count, zones }, time).await
+    }
+
+    /// Waits for the members that have a message, or that show the state which `key` looks up. That lookup counts toward `time`.
+    async fn reach_of_state(
+        &self,
+        id: MessageId,
+        key: impl Future<Output = Option<KeyState>>,
+        goal: Goal<'_>,
+        time: Duration,
+    ) -> ZoneReach {
         let start = Instant::now();
-        // A disk that doesn't answer in time couldn't confirm the message either.
-        let Ok(key) = timeout(time, self.key_after(id)).await else {
-            return self.0.links.with_members(|members| reach_of(members, &BTreeSet::new()));
+        let at = match timeout(time, key).await {
+            Ok(key) => {
+                self.wait_for_holders(id, key, goal, time.saturating_sub(start.elapsed())).await
+            }
+            // A disk that doesn't answer in time couldn't confirm the message either.
+            Err(_) => BTreeSet::new(),
         };
-        let time = time.saturating_sub(start.elapsed());
-        let at = self.wait_for_holders(id, key, Goal::Any { count, zones }, time).await;
         self.0.links.with_members(|members| reach_of(members, &at))
+    }
+
+    /// How new a key must be at a member that counts for the change `id`.
+    ///
+    /// That is the change's own rank, so that every newer change counts. Once the key has changed again, only the change's
+    /// message has that rank. If the message is gone, too, the key's present state is the oldest one that is surely new enough.
+    async fn state_to_reach(&self, id: MessageId, topic: &str, key: &str) -> KeyState {
+        let present = self.0.log.key_state_after(id.0, topic, key);
+        let mut state = present.unwrap_or_else(|| KeyState::unknown(topic, key));
+        if state.rank.1 != id.0
+            && let Some(own) = self.key_after(id).await
+        {
+            state.rank = own.rank;
+        }
+        state
     }
 
     /// The state of a key after a message, if this node has the message, and the message is a change.
@@ -101,12 +128,11 @@ impl Gossiper {
         zones: usize,
         time: Duration,
     ) -> ZoneReach {
-        let key = key.map(|(topic, key)| {
-            let state = self.0.log.key_state_after(id.0, &topic.name, key);
-            state.unwrap_or_else(|| KeyState::unknown(&topic.name, key))
-        });
-        let at = self.wait_for_holders(id, key, Goal::Any { count, zones }, time).await;
-        self.0.links.with_members(|members| reach_of(members, &at))
+        let state = async {
+            let (topic, key) = key?;
+            Some(self.state_to_reach(id, &topic.name, key).await)
+        };
+        self.reach_of_state(id, state, Goal::Any { count, zones }, time).await
     }
 
     /// Like [`reach_zones`](Self::reach_zones) for many messages, with one question for each member instead of one for each
@@ -256,5 +282,30 @@ fn reach_of(members: &Members, holders: &BTreeSet<NodeId>) -> ZoneReach {
         at: at.iter().map(|it| it.name.clone()).collect(),
         lacking: lacking.iter().map(|it| it.name.clone()).collect(),
         zones: zones.into_iter().map(ToString::to_string).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::secret;
+
+    #[tokio::test]
+    async fn a_wait_for_a_replaced_change_needs_only_the_rank_of_that_change() {
+        let builder = Gossiper::builder().name("a").in_memory();
+        let node = builder.start(secret(), "127.0.0.1:0".parse().unwrap(), None).await.unwrap();
+        let (topic, mut ranks) = (node.topic("flags"), Vec::new());
+        for value in ["first", "second", "third"] {
+            topic.set("k", value).await.unwrap();
+            ranks.push(node.0.log.newest_change("flags", "k").unwrap());
+        }
+        for &rank in &ranks {
+            assert_eq!(node.state_to_reach(MessageId(rank.1), "flags", "k").await.rank, rank);
+        }
+
+        // The removal takes the messages, and with them their ranks.
+        topic.clear().await.unwrap();
+        let state = node.state_to_reach(MessageId(ranks[0].1), "flags", "k").await;
+        assert!(state.rank >= ranks[2] && state != KeyState::unknown("flags", "k"), "{state:?}");
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! The rules: a member answers for a key's change only when its reads show that change or a newer one, and it answers soon
 //! after they do. For a plain message, a stored copy is enough, even if that copy is hidden.
+//!
+//! Only a change's message says how new that change is. If the node that asks no longer has the message, a member can't
+//! tell whether an intermediate change is newer, so it owes its answer once it has caught up with that node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -37,8 +40,8 @@ struct Wait {
     id: RumorId,
     /// An index into the changes. `None` for a plain message.
     change: Option<usize>,
-    /// Whether members can answer without the message itself, because the node that asks knows how new the key must be.
-    is_prompt: bool,
+    /// From this rank on, the node that asks knows that a change is new enough.
+    known_rank: Option<(Version, RumorId)>,
     answers: mpsc::UnboundedReceiver<NodeId>,
     answered: BTreeSet<usize>,
     /// Since when each member owes its answer.
@@ -48,12 +51,19 @@ struct Wait {
 struct World {
     cluster: Cluster,
     changes: Vec<Change>,
+    /// The indexes of the changes that clients can retry.
+    written: Vec<usize>,
     waits: Vec<Wait>,
     /// Otherwise, a replaced change may be gone before a member has got it.
     keeps_replaced: bool,
 }
 
 impl World {
+    fn new(cluster: Cluster, keeps_replaced: bool) -> Self {
+        let (changes, written, waits) = Default::default();
+        Self { cluster, changes, written, waits, keeps_replaced }
+    }
+
     fn write(&mut self, at: usize, meaning: Draft, payload: &str) -> RumorId {
         let record = Record::new(TOPIC, self.cluster.now.wall().0 as u64, payload.as_bytes());
         let (publisher, mut answer) = oneshot::channel();
@@ -74,18 +84,18 @@ impl World {
         self.changes.push(Change { key: Some(key), rank, reads });
         // Another node's change can have won meanwhile.
         if rank.1 == id {
+            self.written.push(self.changes.len() - 1);
             self.ask(at, id, Some(self.changes.len() - 1));
         }
     }
 
-    /// A client retries the last change at a node that holds it, but may not show it yet.
+    /// Clients retry their changes at a node that holds them, but may not show them yet, or may show newer ones.
     fn retry(&mut self, at: usize) {
-        let last = self.waits.iter().rfind(|wait| wait.change.is_some());
-        if let Some(&Wait { id, change, .. }) = last
-            && self.cluster.hosts[at].node.cx.core.holds(id)
-            && self.keeps_replaced
-        {
-            self.ask(at, id, change);
+        for change in self.written.clone() {
+            let id = self.changes[change].rank.1;
+            if self.cluster.hosts[at].node.cx.core.holds(id) && self.keeps_replaced {
+                self.ask(at, id, Some(change));
+            }
         }
     }
 
@@ -97,15 +107,34 @@ impl World {
         }
     }
 
+    /// Asks as `gossiper-net` does.
     fn ask(&mut self, at: usize, id: RumorId, change: Option<usize>) {
+        let Some(&Change { key: Some(key), rank, .. }) = change.map(|it| &self.changes[it]) else {
+            return self.ask_with(at, id, None, None, None);
+        };
+        let host = &self.cluster.hosts[at];
+        let found = host.node.cx.core.place_of(id).and_then(|it| host.log.find(&[it]).pop()?);
+        let stored = found.and_then(|found| host.log.load(found).unwrap());
+        let own = stored.and_then(|stored| KeyState::after(id, &stored.record));
+        let present = host.log.key_state_after(id, TOPIC, key);
+        let known_rank =
+            if own.is_some() { Some(rank) } else { present.as_ref().map(|it| it.rank) };
+        let state = own.or(present).unwrap_or_else(|| KeyState::unknown(TOPIC, key));
+        self.ask_with(at, id, change, Some(state), known_rank);
+    }
+
+    fn ask_with(
+        &mut self,
+        at: usize,
+        id: RumorId,
+        change: Option<usize>,
+        key: Option<KeyState>,
+        known_rank: Option<(Version, RumorId)>,
+    ) {
         let (holders, answers) = mpsc::unbounded_channel();
-        let key = change.and_then(|change| self.changes[change].key);
-        let state = |key| self.cluster.hosts[at].log.key_state_after(id, TOPIC, key);
-        let key = key.map(|key| state(key).unwrap_or_else(|| KeyState::unknown(TOPIC, key)));
-        let is_prompt = !key.as_ref().is_some_and(KeyState::is_unknown);
         self.cluster.pass(at, Input::Ask { id, key, need: Need::members(SIZE), holders });
         let (answered, due_since) = Default::default();
-        self.waits.push(Wait { id, change, is_prompt, answers, answered, due_since });
+        self.waits.push(Wait { id, change, known_rank, answers, answered, due_since });
     }
 
     /// Whether a read at a member can come from the wait's change or a newer one, and whether it must.
@@ -116,8 +145,10 @@ impl World {
         };
         let read = self.cluster.get(member, TOPIC, own.key.unwrap());
         let of_key = self.changes.iter().filter(|it| it.key.is_none() || it.key == own.key);
-        let may = of_key.filter(|it| it.rank >= own.rank).any(|it| it.reads.contains(&read));
-        (may, may && read.is_some() && wait.is_prompt)
+        let shown = of_key.filter(|it| it.reads.contains(&read)).map(|it| it.rank).max();
+        let is_known =
+            shown == Some(own.rank) || wait.known_rank.is_some_and(|it| shown >= Some(it));
+        (shown >= Some(own.rank), is_known && read.is_some())
     }
 
     fn run_for(&mut self, time: Duration) {
@@ -153,7 +184,7 @@ fn play(random: &mut Random) {
         Retention { count: if keeps_replaced { usize::MAX } else { 1 }, ..Retention::default() };
     let retentions = Retentions { topics: [(TOPIC.into(), flags)].into(), ..Retentions::default() };
     let cluster = Cluster::retaining(SIZE, retentions);
-    let mut world = World { cluster, changes: Vec::new(), waits: Vec::new(), keeps_replaced };
+    let mut world = World::new(cluster, keeps_replaced);
     world.cluster.connect_all(0..SIZE);
     world.run_for(3 * SECOND);
     for _ in 0..6 {
@@ -200,10 +231,15 @@ fn a_member_with_the_preview_of_a_change_answers_for_a_retry_after_a_removal() {
     play(&mut Random(hash(17_994_070_473_698, 1)));
 }
 
+/// The member's change is newer than the retried one, and older than the key at the node that asks.
+#[test]
+fn a_member_with_an_intermediate_change_answers_for_a_retry() {
+    play(&mut Random(hash(20, 1)));
+}
+
 #[test]
 fn a_member_answers_for_a_retry_whose_hidden_first_attempt_a_removal_has_taken() {
-    let cluster = Cluster::new(SIZE);
-    let mut world = World { cluster, changes: Vec::new(), waits: Vec::new(), keeps_replaced: true };
+    let mut world = World::new(Cluster::new(SIZE), true);
     world.cluster.connect(0, 1);
     world.run_for(3 * SECOND);
     world.cluster.loses = Box::new(|packet| match packet {
@@ -217,8 +253,8 @@ fn a_member_answers_for_a_retry_whose_hidden_first_attempt_a_removal_has_taken()
     let rank = world.cluster.hosts[0].log.newest_change(TOPIC, "a").unwrap();
     world.changes.push(Change { key: Some("a"), rank, reads: vec![Some("on".into())] });
     world.cluster.run_until(|cluster| cluster.hosts[1].node.cx.core.holds(id));
-    world.ask(1, id, Some(0));
-    assert!(!world.waits[0].is_prompt);
+    // A node asks in this way if it can't read the hidden message.
+    world.ask_with(1, id, Some(0), Some(KeyState::unknown(TOPIC, "a")), None);
 
     world.remove_topic(0);
     world.cluster.loses = Box::new(|_| false);
