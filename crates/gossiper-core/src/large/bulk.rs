@@ -271,9 +271,9 @@ impl Node {
     pub(crate) fn turns_of_other_links(&self) -> Duration {
         // An acknowledgement may wait for half a time-out even on a fast link.
         let is_late = |frame: Oldest| self.now - frame.since >= self.config.ack_timeout / 4 * 3;
-        let loaded = self.links.values().filter(|link| link.bytes_in_flight() >= BULK_BYTES);
-        let lingering =
-            loaded.filter(|link| link.oldest_frame().is_some_and(is_late)).count() as u32;
+        let late = self.links.values().filter(|link| link.oldest_frame().is_some_and(is_late));
+        // Small frames never measure a link, so they would make every network look slow.
+        let lingering = late.filter(|link| link.has_bulk_in_flight()).count() as u32;
         if lingering < 2 || !self.bulk.has_notices {
             return Duration::ZERO;
         }

@@ -207,6 +207,11 @@ impl Link {
         Measured { best: Pace::of(bytes, best), worst: Pace::of(bytes, worst) }
     }
 
+    /// Whether an unacknowledged frame has at least [`BULK_BYTES`].
+    pub(crate) fn has_bulk_in_flight(&self) -> bool {
+        self.out.in_flight.iter().any(|sent| sent.bytes >= BULK_BYTES)
+    }
+
     /// The pace that an acknowledgement shows, if it includes a frame with [`BULK_BYTES`].
     pub(super) fn measure(&self, now: Instant, acked: &Acked) -> Option<Measured> {
         let arrived = self.out.in_flight.iter().filter(|sent| covers(acked, sent.number));

@@ -74,6 +74,20 @@ fn bulk_data_that_other_neighbors_acknowledge_promptly_does_not_extend_the_time_
 }
 
 #[test]
+fn small_frames_that_pile_up_for_dead_neighbors_do_not_extend_the_time_out() {
+    let [one, eleven] = [1, 11].map(|neighbors| {
+        let mut hub = Dialogue::in_star(0, neighbors + 1, keeping());
+        let start = hub.now();
+        while hub.failures.is_empty() {
+            hub.add_kept(1, 900);
+            hub.wait(20);
+        }
+        hub.failures[0].0 - start
+    });
+    assert_eq!(eleven, one);
+}
+
+#[test]
 fn dead_relays_do_not_extend_each_others_time_outs_once_a_link_has_proved_fast() {
     let mut hub = Dialogue::in_star(0, 12, keeping());
     hub.add_kept(11, BULK);
