@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from multiprocessing.pool import ThreadPool
 
 import pytest
-from cluster import wait_until
+from cluster import http, wait_until
 
 from gossiper import Gossiper, _reader
 from gossiper._loop import Call
@@ -64,6 +64,26 @@ def test_concurrent_acknowledgements_share_a_request(cluster, caplog):
     asyncio.run(main(node.url))
     assert caplog.text.count("/v1/readers/r") == 1
     assert resumes_at(cluster.client(node).topic("t")) == "100"
+
+
+def test_a_timeout_leaves_no_handled_message_unacknowledged(cluster, monkeypatch):
+    async def main(node):
+        async with Gossiper(node.url) as gossiper, gossiper.messages("t", reader="r") as messages:
+            topic = gossiper.topic("t")
+            await topic.publish("0")
+            assert (await anext(messages)).text == "0"
+            with pytest.raises(TimeoutError):
+                await messages.receive(timeout=0)
+            await topic.publish("1")
+            # Only the second message is left, although nobody waits for the subscription.
+            async with asyncio.timeout(60):
+                while http.get(f"{node.url}/v1/readers").json()["readers"][0]["behind"] != 1:
+                    await asyncio.sleep(0.02)
+
+    # The stream is busy: its next data arrives before it counts as idle.
+    monkeypatch.setattr(_reader.Reader, "confirm_if_idle", lambda *_: asyncio.sleep(0))
+    monkeypatch.setattr(_reader.Reader, "is_due", False)
+    asyncio.run(main(cluster.node()))
 
 
 def test_a_pool_of_workers_loses_no_message(topic, caplog):

@@ -52,7 +52,9 @@ class Reader:
         self._sending = asyncio.Lock()
         self._next_round: asyncio.Task[None] | None = None
         self._rounds: set[asyncio.Task[None]] = set()
-        """The acknowledgements that `confirm` has started, and that haven't ended."""
+        """The acknowledgements that run in tasks of their own, and that haven't ended."""
+        self._timer: asyncio.TimerHandle | None = None
+        """Starts the acknowledgement that `confirm_later` has scheduled."""
         self._callers = 0
         """How many calls of `confirm` are waiting."""
         self._is_closed = False
@@ -141,11 +143,7 @@ class Reader:
 
         If all of them are cancelled, the acknowledgement continues until the reader closes.
         """
-        if self._next_round is None:
-            self._next_round = asyncio.create_task(self._send_round())
-            self._next_round.add_done_callback(self._forget)
-            self._rounds.add(self._next_round)
-        round = self._next_round
+        round = self._join_next_round()
         self._callers += 1
         try:
             await asyncio.wait([round])
@@ -154,11 +152,33 @@ class Reader:
             self._callers -= 1
             await self._end_abandoned_rounds()
 
+    def confirm_later(self) -> None:
+        """Acknowledges in the background, because the application has stopped waiting.
+
+        A subscription reads and acknowledges only for a caller, and the next one may come much
+        later. The delay keeps a loop with short timeouts from causing a write for each message.
+        """
+        if self.is_pending and not (self._timer or self._is_closed):
+            self._timer = asyncio.get_running_loop().call_later(INTERVAL, self._on_timer)
+
     async def aclose(self) -> None:
         """A last acknowledgement replaces those of cancelled calls, which may retry for long."""
         self._is_closed = True
+        if self._timer:
+            self._timer.cancel()
         await self._end_abandoned_rounds()
         await self.try_confirm()
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._join_next_round()
+
+    def _join_next_round(self) -> asyncio.Task[None]:
+        if self._next_round is None:
+            self._next_round = asyncio.create_task(self._send_round())
+            self._next_round.add_done_callback(self._forget)
+            self._rounds.add(self._next_round)
+        return self._next_round
 
     async def _end_abandoned_rounds(self) -> None:
         if self._is_closed and not self._callers:

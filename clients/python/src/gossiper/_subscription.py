@@ -134,6 +134,10 @@ class Subscription(Generic[T]):
                     return self._items.popleft()
                 await self._advance()
             return None
+        except asyncio.CancelledError:
+            if self._reader:
+                self._reader.confirm_later()
+            raise
         finally:
             self._callers.discard(caller)
 
