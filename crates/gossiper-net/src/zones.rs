@@ -93,12 +93,19 @@ impl Gossiper {
     /// How new a key must be at a member that counts for the change `id`.
     ///
     /// That is the change's own rank, so that every newer change counts. Once the key has changed again, only the change's
-    /// message has that rank. If the message is gone, too, the key's present state is the oldest one that is surely new enough.
-    async fn state_to_reach(&self, id: MessageId, topic: &str, key: &str) -> KeyState {
+    /// message has that rank. If the node can't read the message within its `patience`, or no longer has it, the key's present
+    /// state is the oldest one that is surely new enough.
+    async fn state_to_reach(
+        &self,
+        id: MessageId,
+        topic: &str,
+        key: &str,
+        patience: Duration,
+    ) -> KeyState {
         let present = self.0.log.key_state_after(id.0, topic, key);
         let mut state = present.unwrap_or_else(|| KeyState::unknown(topic, key));
         if state.rank.1 != id.0
-            && let Some(own) = self.key_after(id).await
+            && let Ok(Some(own)) = timeout(patience, self.key_after(id)).await
         {
             state.rank = own.rank;
         }
@@ -130,7 +137,7 @@ impl Gossiper {
     ) -> ZoneReach {
         let state = async {
             let (topic, key) = key?;
-            Some(self.state_to_reach(id, &topic.name, key).await)
+            Some(self.state_to_reach(id, &topic.name, key, time / 2).await)
         };
         self.reach_of_state(id, state, Goal::Any { count, zones }, time).await
     }
@@ -288,7 +295,7 @@ fn reach_of(members: &Members, holders: &BTreeSet<NodeId>) -> ZoneReach {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::secret;
+    use crate::testing::{PATIENCE, secret};
 
     #[tokio::test]
     async fn a_wait_for_a_replaced_change_needs_only_the_rank_of_that_change() {
@@ -300,12 +307,15 @@ mod tests {
             ranks.push(node.0.log.newest_change("flags", "k").unwrap());
         }
         for &rank in &ranks {
-            assert_eq!(node.state_to_reach(MessageId(rank.1), "flags", "k").await.rank, rank);
+            assert_eq!(
+                node.state_to_reach(MessageId(rank.1), "flags", "k", PATIENCE).await.rank,
+                rank
+            );
         }
 
         // The removal takes the messages, and with them their ranks.
         topic.clear().await.unwrap();
-        let state = node.state_to_reach(MessageId(ranks[0].1), "flags", "k").await;
+        let state = node.state_to_reach(MessageId(ranks[0].1), "flags", "k", PATIENCE).await;
         assert!(state.rank >= ranks[2] && state != KeyState::unknown("flags", "k"), "{state:?}");
     }
 }
