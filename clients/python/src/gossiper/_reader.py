@@ -4,7 +4,7 @@ import asyncio
 import json
 import math
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Coroutine, Iterable
 from typing import Any
 
 from . import _clock
@@ -143,7 +143,9 @@ class Reader:
 
         If all of them are cancelled, the acknowledgement continues until the reader closes.
         """
-        round = self._join_next_round()
+        if self._next_round is None:
+            self._next_round = self._start(self._send_round())
+        round = self._next_round
         self._callers += 1
         try:
             await asyncio.wait([round])
@@ -171,14 +173,13 @@ class Reader:
 
     def _on_timer(self) -> None:
         self._timer = None
-        self._join_next_round()
+        self._start(self.try_confirm())
 
-    def _join_next_round(self) -> asyncio.Task[None]:
-        if self._next_round is None:
-            self._next_round = asyncio.create_task(self._send_round())
-            self._next_round.add_done_callback(self._forget)
-            self._rounds.add(self._next_round)
-        return self._next_round
+    def _start(self, sending: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        round = asyncio.create_task(sending)
+        round.add_done_callback(self._forget)
+        self._rounds.add(round)
+        return round
 
     async def _end_abandoned_rounds(self) -> None:
         if self._is_closed and not self._callers:
