@@ -272,7 +272,7 @@ impl Node {
         // An acknowledgement may wait for half a time-out even on a fast link.
         let is_late = |frame: Oldest| self.now - frame.since >= self.config.ack_timeout / 4 * 3;
         let late = self.links.values().filter(|link| link.oldest_frame().is_some_and(is_late));
-        // Small frames never measure a link, so they would make every network look slow.
+        // A node that sends only small values never measures a link, so it would take every network for slow.
         let lingering = late.filter(|link| link.has_bulk_in_flight()).count() as u32;
         if lingering < 2 || !self.bulk.has_notices {
             return Duration::ZERO;

@@ -8,6 +8,7 @@ use core::time::Duration;
 
 use super::{Link, covers};
 use crate::large::bulk::{BULK_BYTES, POSTPONED_MAX};
+use crate::overlay::LARGE;
 use crate::{Acked, Instant};
 
 /// QUIC sends a lost datagram again within about a second. Its arrival and the next report take a little longer.
@@ -207,9 +208,10 @@ impl Link {
         Measured { best: Pace::of(bytes, best), worst: Pace::of(bytes, worst) }
     }
 
-    /// Whether an unacknowledged frame has at least [`BULK_BYTES`].
+    /// Whether the unacknowledged frames that can hold a [large](LARGE) value add up to [`BULK_BYTES`].
     pub(crate) fn has_bulk_in_flight(&self) -> bool {
-        self.out.in_flight.iter().any(|sent| sent.bytes >= BULK_BYTES)
+        let sizes = self.out.in_flight.iter().map(|sent| sent.bytes);
+        sizes.filter(|&bytes| bytes >= LARGE).sum::<usize>() >= BULK_BYTES
     }
 
     /// The pace that an acknowledgement shows, if it includes a frame with [`BULK_BYTES`].
