@@ -75,7 +75,7 @@ def test_a_timeout_leaves_no_handled_message_unacknowledged(cluster, monkeypatch
             with pytest.raises(TimeoutError):
                 await messages.receive(timeout=0)
             await topic.publish("1")
-            # Only the second message is left, although nobody waits for the subscription.
+            # Only the second message is left, although no call waits for a message.
             async with asyncio.timeout(60):
                 while http.get(f"{node.url}/v1/readers").json()["readers"][0]["behind"] != 1:
                     await asyncio.sleep(0.02)
