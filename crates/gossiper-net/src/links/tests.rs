@@ -275,12 +275,19 @@ async fn if_both_dial_at_once_one_connection_stays() {
         let accepted = node.accepted.lock().unwrap();
         accepted.iter().filter(|connection| connection.close_reason().is_none()).count()
     };
-    until("one connection", || open(&a) + open(&b) == 1).await;
-    a.says(5, 2);
-    b.says(6, 1);
-    while a.next().await != "6 from 2" {}
-    while b.next().await != "5 from 1" {}
-    assert_eq!(open(&a) + open(&b), 1);
+    // The links don't know of these two dials. If `a` loses the connection of `b` before its own dial has ended, it dials
+    // again, and that third connection replaces the second. Packets can get lost then, so both nodes repeat theirs.
+    let (from_a, from_b) = (a.links.clone(), b.links.clone());
+    let repeat = until("both packets", || {
+        from_a.send(NodeId(2), Packet::Has { query: 5 });
+        from_b.send(NodeId(1), Packet::Has { query: 6 });
+        false
+    });
+    tokio::select! {
+        _ = async { tokio::join!(a.await_all(["6 from 2"]), b.await_all(["5 from 1"])) } => {}
+        () = repeat => {}
+    }
+    until("only the lower node's connection", || (open(&a), open(&b)) == (0, 1)).await;
 }
 
 #[tokio::test]
