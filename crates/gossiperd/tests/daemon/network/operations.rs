@@ -160,8 +160,10 @@ impl Machines {
         self.run(ALL, "systemctl stop gossiperd");
         self.run(ALL, "systemctl start gossiperd");
         are_whole(ALL);
-        // The first node rightly reports the silence of its seeds if the others take long to start.
-        self.run(ALL, "! grep -v 'trying again: no answer$' log | grep 'WARN\\|ERROR'");
+        // If a node takes long to start, the others rightly report a silent seed. Until they are ready for the first time, they
+        // also say which member they wait for.
+        let expected = "/trying again: no answer$/d; 0,/ready, and/{/has never been current/d}";
+        self.run(ALL, &format!("! sed '{expected}' log | grep 'WARN\\|ERROR'"));
     }
 
     /// The backup is from before the secret was rotated, so this takes one with the present secret.
