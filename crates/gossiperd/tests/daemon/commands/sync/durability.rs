@@ -193,8 +193,9 @@ fn contents_are_synced_before_renames_and_folders_before_the_commit_and_the_repo
         let (node, folder) = (cluster.node("a", &[]), folder_of(&cluster));
         let check = "echo >> checks; ! grep -qs bad web/marker-3";
         let flags = [&["--check", check, "--dead-after=1h"], flags].concat();
-        let mut agent =
-            Agent::of(strace(&cluster, strace_flags), &cluster, "web", &[&node], &flags);
+        // Without this filter, the agent waits for strace at every system call, which takes minutes on a busy machine.
+        let traced = strace(&cluster, &[&["--seccomp-bpf"], strace_flags].concat());
+        let mut agent = Agent::of(traced, &cluster, "web", &[&node], &flags);
         wait_for_agents(&node, "t", 1);
         cluster.write("checks", "");
         assert!(upload(&cluster, &node, 1, "a/b", "first"));
