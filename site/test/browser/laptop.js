@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { readText, SITE } from "../../tools/paths.js";
-import { example, expectVerdict, page, user } from "./support.js";
+import { example, expectVerdict, inOldBrowser, page, user } from "./support.js";
 
 const AXE = readText(join(SITE, "node_modules/axe-core/axe.min.js"));
 
@@ -24,7 +24,29 @@ async function expectAccessible() {
   assert.deepEqual(violations.flatMap(({ id, nodes }) => nodes.map(({ target }) => `${id}: ${target}`)), []);
 }
 
+/** The controls of the top row that reach into their right neighbor. */
+function overlappingControls() {
+  const controls = [...document.querySelectorAll("#top h1, #top .buttons > *, #tasks button, #actions button, #loading > *")];
+  const boxes = controls
+    .filter((it) => getComputedStyle(it).position !== "absolute")
+    .map((it) => ({ name: it.id || it.textContent, ...it.getBoundingClientRect().toJSON() }))
+    .sort((one, other) => one.left - other.left);
+  return boxes.filter(({ right }, at) => right > (boxes[at + 1]?.left ?? innerWidth) + 0.5).map(({ name }) => name);
+}
+
 export function laptop() {
+  test("at no width do the controls of the top row overlap while Python starts", () => inOldBrowser("", async (other) => {
+    await other.sees("#unsupported:not([hidden])");
+    await other.page.$eval("#loading", (it) => (it.hidden = false));
+    await other.page.$eval("#loading-text", (it) => (it.textContent = "Starting Python"));
+    const overlaps = [];
+    for (let width = 960; width <= 1920; width += 40) {
+      await other.page.setViewport({ width, height: 1080 });
+      overlaps.push(...(await other.page.evaluate(overlappingControls)).map((name) => `${name} at ${width} px`));
+    }
+    assert.deepEqual(overlaps, []);
+  }));
+
   test("on a laptop, a task's steps are in sight, and a guest and the search leave the editor its lines", async () => {
     await page.setViewport({ width: 1366, height: 650 });
     await page.click("#task-failure");
