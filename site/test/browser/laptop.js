@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { readText, SITE } from "../../tools/paths.js";
+import { IS_FIREFOX } from "../../tools/visitor.js";
 import { example, expectVerdict, inOldBrowser, page, user } from "./support.js";
 
 const AXE = readText(join(SITE, "node_modules/axe-core/axe.min.js"));
@@ -24,27 +25,35 @@ async function expectAccessible() {
   assert.deepEqual(violations.flatMap(({ id, nodes }) => nodes.map(({ target }) => `${id}: ${target}`)), []);
 }
 
-/** The controls of the top row that reach into their right neighbor. */
-function overlappingControls() {
+/** The controls of the top row that have no width, or reach into their right neighbor. A narrow window has no such row. */
+function crampedControls() {
+  if (getComputedStyle(document.body).display !== "grid") return [];
   const controls = [...document.querySelectorAll("#top h1, #top .buttons > *, #tasks button, #actions button, #loading > *")];
   const boxes = controls
     .filter((it) => getComputedStyle(it).position !== "absolute")
     .map((it) => ({ name: it.id || it.textContent, ...it.getBoundingClientRect().toJSON() }))
     .sort((one, other) => one.left - other.left);
-  return boxes.filter(({ right }, at) => right > (boxes[at + 1]?.left ?? innerWidth) + 0.5).map(({ name }) => name);
+  return boxes.filter(({ width, right }, at) => width < 1 || right > (boxes[at + 1]?.left ?? innerWidth) + 0.5).map(({ name }) => name);
 }
 
 export function laptop() {
-  test("at no width do the controls of the top row overlap while Python starts", () => inOldBrowser("", async (other) => {
+  test("while Python starts, the top row has room for its controls, also with a large font", () => inOldBrowser("", async (other) => {
     await other.sees("#unsupported:not([hidden])");
     await other.page.$eval("#loading", (it) => (it.hidden = false));
     await other.page.$eval("#loading-text", (it) => (it.textContent = "Starting Python"));
-    const overlaps = [];
-    for (let width = 960; width <= 1920; width += 40) {
-      await other.page.setViewport({ width, height: 1080 });
-      overlaps.push(...(await other.page.evaluate(overlappingControls)).map((name) => `${name} at ${width} px`));
+    const cramped = [];
+    const tryWidths = async (font) => {
+      for (let width = 960; width <= 1920; width += 40) {
+        await other.page.setViewport({ width, height: 1080 });
+        cramped.push(...(await other.page.evaluate(crampedControls)).map((name) => `${name} at ${width} px with ${font}`));
+      }
+    };
+    await tryWidths("the default font");
+    if (!IS_FIREFOX) {
+      await (await other.page.createCDPSession()).send("Page.setFontSizes", { fontSizes: { standard: 20 } });
+      await tryWidths("a large font");
     }
-    assert.deepEqual(overlaps, []);
+    assert.deepEqual(cramped, []);
   }));
 
   test("on a laptop, a task's steps are in sight, and a guest and the search leave the editor its lines", async () => {
