@@ -24,8 +24,14 @@ def since(version):
 
 
 @pytest.fixture(params=since("0.5.0"))
-def new(request, tmp_path):
-    subprocess.run(["tar", "-xf", HERE / f"{request.param}.tar.xz", "-C", tmp_path], check=True)
+def new(request, tmp_path, tmp_path_factory):
+    # Decompressing takes far longer than unpacking, so the tests share that step.
+    archive = tmp_path_factory.getbasetemp() / f"{request.param.replace('/', '-')}.tar"
+    if not archive.exists():
+        archive.write_bytes(
+            subprocess.check_output(["xz", "-dc", HERE / f"{request.param}.tar.xz"])
+        )
+    subprocess.run(["tar", "-xf", archive, "-C", tmp_path], check=True)
     with Programs(tmp_path, PROGRAMS, ROOT / "clients") as programs:
         yield programs
 
@@ -175,8 +181,12 @@ def test_a_saved_failure_still_fails_its_program(new, task):
 
 
 @pytest.mark.parametrize("new", since("0.9.0"), indirect=True)
-def test_a_saved_failure_of_a_rust_node_still_fails_its_program(new):
-    # One test has all tasks, so that their programs share a build.
+def test_a_saved_failure_of_a_rust_node_still_fails_its_program(new, tmp_path_factory, monkeypatch):
+    # The releases share their libraries' builds. Without newer sources, Cargo would also keep
+    # the programs of the previous release.
+    monkeypatch.setenv("CARGO_TARGET_DIR", str(tmp_path_factory.getbasetemp() / "target"))
+    for source in new.folder.glob("examples/rust/src/**/*.rs"):
+        source.touch()
     for task in ["fanout", "rounds", "failure", "hybrid"]:
         saved = f"failures/{task}-in-rust.play"
         rule = lines(new.read(saved), "#: ")[0]["mark"]["rule"]
