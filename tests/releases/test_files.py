@@ -182,8 +182,8 @@ def test_a_saved_failure_still_fails_its_program(new, task):
 
 @pytest.mark.parametrize("new", since("0.9.0"), indirect=True)
 def test_a_saved_failure_of_a_rust_node_still_fails_its_program(new, tmp_path_factory, monkeypatch):
-    # The releases share their libraries' builds. Without newer sources, Cargo would also keep
-    # the programs of the previous release.
+    # The releases share a target folder, so serde compiles only once. With the archive's old
+    # modification times, Cargo would also reuse the programs of the previous release.
     monkeypatch.setenv("CARGO_TARGET_DIR", str(tmp_path_factory.getbasetemp() / "target"))
     for source in new.folder.glob("examples/rust/src/**/*.rs"):
         source.touch()

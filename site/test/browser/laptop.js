@@ -38,6 +38,7 @@ function crampedControls() {
 
 export function laptop() {
   test("while Python starts, the top row has room for its controls, also with a large font", () => inOldBrowser("", async (other) => {
+    // This tab never starts Python, so the progress bar stays once the test has shown it.
     await other.sees("#unsupported:not([hidden])");
     await other.page.$eval("#loading", (it) => (it.hidden = false));
     await other.page.$eval("#loading-text", (it) => (it.textContent = "Starting Python"));
