@@ -70,7 +70,7 @@ spec:
             matchLabels: {app: gossiperd}
       containers:
         - name: gossiperd
-          image: registry.example/gossiperd:0.13.0
+          image: registry.example/gossiperd:0.14.0
           args: [serve, --token-file, /etc/gossiper/tokens]
           env:
             # Empty pods bootstrap a cluster only when all of these have answered. The Service's own name wouldn't do, because
