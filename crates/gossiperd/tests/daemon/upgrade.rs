@@ -22,13 +22,15 @@ use crate::support::{Cluster, GOSSIPERD, Node, payloads, stdout, wait_until};
 const NODES: usize = 3;
 
 /// The last row of the table in `docs/internals/compatibility.md`.
-pub(crate) const LATEST: &str = "0.12.0";
+pub(crate) const LATEST: &str = "0.13.0";
 
 /// The other rows of that table.
-const OLDER: [&str; 10] =
-    ["0.1.0", "0.4.0", "0.4.1", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0"];
+const OLDER: [&str; 11] = [
+    "0.1.0", "0.4.0", "0.4.1", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0",
+    "0.12.0",
+];
 
-/// The path of a released daemon, from a variable such as `GOSSIPERD_0_12_0`.
+/// The path of a released daemon, from a variable such as `GOSSIPERD_0_13_0`.
 pub(crate) fn daemon_of(version: &str) -> String {
     let variable = format!("GOSSIPERD_{}", version.replace('.', "_"));
     std::env::var(&variable)

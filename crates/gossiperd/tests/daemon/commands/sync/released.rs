@@ -1,6 +1,5 @@
 //! Agents, their folders, and `--wait-applied`, beside those of earlier releases.
 
-use super::modes::sync_with_chmod;
 use super::*;
 use crate::upgrade::{LATEST, daemon_of};
 
@@ -29,21 +28,6 @@ fn the_released_agent_and_this_one_take_turns_in_one_folder() {
 fn the_agent_of_an_older_release_and_this_one_take_turns_in_one_folder() {
     take_turns("0.4.1");
     take_turns("0.5.0");
-}
-
-/// Only releases up to 0.12.0 drop the stored flag, so this test moves to the older releases together with that version.
-#[test]
-#[ignore = "needs the latest release; .ci/run builds it"]
-fn no_mode_gets_wider_after_a_released_agent_has_used_the_folder() {
-    let (cluster, old) = (Cluster::new(), daemon_of(LATEST));
-    let node = cluster.node_in_memory("a", &[]);
-    let sync = |program, flag| sync_with_chmod(program, &cluster, &node, flag).0;
-    assert_eq!(sync(&old, "--mode=644"), [0o600, 0o755, 0o644]);
-    assert_eq!(sync(GOSSIPERD, "--mode=644"), [0o600, 0o755, 0o644]);
-    // The flag is the stored one again, but the released agent has written a file with another flag in between.
-    set(&node, "site", "2");
-    assert_eq!(sync(&old, "--mode=666"), [0o600, 0o755, 0o666]);
-    assert_eq!(sync(GOSSIPERD, "--mode=644"), [0o600, 0o755, 0o644]);
 }
 
 fn take_turns(version: &str) {
