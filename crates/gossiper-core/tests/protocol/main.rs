@@ -33,8 +33,6 @@ mod progress;
 mod properties;
 mod pushes;
 mod receive;
-#[path = "../released_api/mod.rs"]
-mod released_api;
 mod relief;
 mod repair;
 mod rest;

@@ -3,5 +3,3 @@
 mod check;
 mod orphans;
 mod process;
-#[path = "../released_api/mod.rs"]
-mod released_api;

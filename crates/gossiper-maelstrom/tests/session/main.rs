@@ -5,6 +5,4 @@ mod growth;
 mod host;
 mod hostile;
 mod operator;
-#[path = "../released_api/mod.rs"]
-mod released_api;
 mod requests;

@@ -3,8 +3,6 @@
 mod channels;
 mod held_and_exported;
 mod membership;
-#[path = "../released_api/mod.rs"]
-mod released_api;
 mod service;
 mod state;
 mod status;

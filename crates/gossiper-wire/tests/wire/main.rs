@@ -3,5 +3,3 @@
 mod messages;
 mod properties;
 mod refusals;
-#[path = "../released_api/mod.rs"]
-mod released_api;

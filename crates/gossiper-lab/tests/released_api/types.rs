@@ -1,1 +1,0 @@
-../../../gossiper-core/tests/released_api/types.rs
