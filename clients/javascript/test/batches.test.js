@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { request } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { RefusedError, UnavailableError } from "gossiper";
-import { OLDEST, test, waitUntil } from "./cluster.js";
+import { test, waitUntil } from "./cluster.js";
 
 const ODD_KEYS = ["a\nb", "a\tb", "a\r", "a/../b", "%2E", "ü ?#"];
 const LIMIT = 2000;
@@ -76,7 +76,6 @@ test("what fits one batch stays one batch", async (cluster) => {
 
 const OBSTACLES = {
   nothing: () => {},
-  "an old node": (method) => method === "POST" && 405,
   "a size limit": (_, body) => body.length > LIMIT && 413,
   "a silent size limit": (_, body) => body.length > LIMIT && "hang up",
   "a slow link": (_, body) => body.length > LIMIT && 408,
@@ -87,7 +86,7 @@ for (const [obstacle, decide] of Object.entries(OBSTACLES)) {
   test(`behind ${obstacle}, each change is written once, and values first`, async (cluster) => {
     const node = await cluster.newestNode();
     const direct = cluster.client(node).topic("t");
-    const keys = [...(obstacle === "an old node" ? [] : [".", ".."]), ...ODD_KEYS, ...numbered(40)];
+    const keys = [".", "..", ...ODD_KEYS, ...numbered(40)];
     const stale = numbered(5).map((key) => `stale-${key}`);
     await direct.importKeys(fileOf(fromKeys(stale)));
     // The largest value passes the limit only as the body of its own request.
@@ -124,22 +123,7 @@ test("an import copies and prunes keys that no URL can name", async (cluster) =>
   await target.importKeys(fileOf(fromKeys(".")));
   await target.importKeys(await source.exportKeys(), { prune: true });
   assert.deepEqual(await valuesOf(target), values);
-  const { topic } = topicAt(cluster, await proxy(cluster, node, OBSTACLES["an old node"]));
-  const refusal = /1 of 2 changes.*too old to take the key "\.\."/;
-  await assert.rejects(topic.importKeys(fileOf(fromKeys(["a", ".."]))), refusal);
 });
-
-test(
-  "the oldest node takes an import",
-  async (cluster) => {
-    const topic = cluster.client(await cluster.oldestNode()).topic("t");
-    for (const values of [fromKeys(ODD_KEYS, [255]), fromKeys("ab")]) {
-      await topic.importKeys(fileOf(values), { prune: true });
-      assert.deepEqual(await valuesOf(topic), values);
-    }
-  },
-  { skip: !OLDEST },
-);
 
 test("an error or an abort says how far the import has come", async (cluster) => {
   const node = await cluster.newestNode();

@@ -18,8 +18,6 @@ export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
 const GOSSIPERD = process.env.GOSSIPERD ?? `${PACKAGE}../../target/debug/gossiperd`;
 // The run against the oldest daemon uses this one to test what that lacks.
 const NEWEST = process.env.GOSSIPERD_NEWEST ?? GOSSIPERD;
-/** A daemon of version 0.4, if there is one. */
-export const OLDEST = process.env.GOSSIPERD_OLDEST;
 const env = { ...process.env, PATH: `${process.env.PATH}:/usr/sbin`, RUST_LOG: "error" };
 // The system doesn't hand out these ports, so they stay free while a node restarts.
 let nextPort = Number(process.env.FIRST_PORT ?? 16_000) + randomInt(3500);
@@ -124,10 +122,6 @@ class Cluster {
 
   newestNode(...flags) {
     return this.#node(NEWEST, flags);
-  }
-
-  oldestNode(...flags) {
-    return this.#node(OLDEST, flags);
   }
 
   async #node(program, flags) {

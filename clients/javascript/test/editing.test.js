@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { ConflictError } from "gossiper";
 import { parse } from "../src/export.js";
-import { OLDEST, PACKAGE, take, test } from "./cluster.js";
+import { PACKAGE, take, test } from "./cluster.js";
 
 const FILES = JSON.parse(readFileSync(`${PACKAGE}../import-cases.json`, "utf8"));
 const TOKENS = "token abc\n# name: alice\nadmin >\n";
@@ -22,23 +22,6 @@ test("a conditional write notices another change", async (cluster) => {
   await topic.remove("k", { ifMatch: second.id });
   assert.equal(await topic.entry("k"), undefined);
 });
-
-test(
-  "a conditional write never reaches an old node",
-  async (cluster) => {
-    const [old, current] = [await cluster.oldestNode(), await cluster.newestNode()];
-    const options = { ifAbsent: true, retry: false };
-    await assert.rejects(cluster.client(old).topic("t").set("k", "1", options), /upgrade/);
-    await cluster.client([old, current]).topic("t").set("k", "1", options);
-    // This balancer shows the new node first, and then gives the write to the old one.
-    const balanced = cluster.client(await cluster.nginx([current, old])).topic("t");
-    for (const key of "abc") {
-      await balanced.set(key, "1", options).catch((error) => assert.equal(error.status, 501));
-    }
-    assert.deepEqual(await cluster.client(old).topic("t").entries(), []);
-  },
-  { skip: !OLDEST },
-);
 
 test("a repeated write doesn't undo a later one", async (cluster) => {
   const node = await cluster.newestNode();

@@ -25,8 +25,6 @@ CLIENTS = Path(__file__).parents[2]
 GOSSIPERD = os.environ.get("GOSSIPERD", str(CLIENTS.parent / "target/debug/gossiperd"))
 # The run against the oldest daemon uses this one to test what that lacks.
 NEWEST = os.environ.get("GOSSIPERD_NEWEST", GOSSIPERD)
-# A daemon of version 0.4, if there is one.
-OLDEST = os.environ.get("GOSSIPERD_OLDEST")
 # The system doesn't hand out these ports, so they stay free while a node restarts.
 FIRST_PORT = int(os.environ.get("FIRST_PORT", 12_000))
 PORTS = iter(random.sample(range(FIRST_PORT, FIRST_PORT + 1_000), 1_000))

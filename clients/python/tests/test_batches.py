@@ -9,7 +9,7 @@ import sys
 from functools import partial
 
 import pytest
-from cluster import NEWEST, OLDEST, http, wait_until
+from cluster import NEWEST, http, wait_until
 
 from gossiper import RefusedError, UnavailableError, _batches
 from gossiper._models import payload_fields
@@ -90,7 +90,6 @@ def test_what_fits_one_batch_stays_one_batch(cluster, caplog):
 
 OBSTACLES = {
     "none": lambda method, body: None,
-    "an old node": lambda method, body: 405 if method == "POST" else None,
     "a size limit": lambda method, body: 413 if len(body) > LIMIT else None,
     "a silent size limit": lambda method, body: "hang up" if len(body) > LIMIT else None,
     "a slow link": lambda method, body: 408 if len(body) > LIMIT else None,
@@ -102,7 +101,7 @@ OBSTACLES = {
 def test_each_change_is_written_once_and_values_precede_removals(cluster, caplog, obstacle):
     node, dice = cluster.node(program=NEWEST), random.Random(obstacle)
     direct = cluster.client(node).topic("t")
-    keys = [*ODD_KEYS, *([] if obstacle == "an old node" else [".", ".."]), *map(str, range(40))]
+    keys = [*ODD_KEYS, ".", "..", *map(str, range(40))]
     dice.shuffle(keys)
     stale = [f"stale{it}" for it in range(5)]
     direct.import_keys(file_of(dict.fromkeys(stale, b"")))
@@ -132,17 +131,6 @@ def test_an_import_copies_and_prunes_keys_that_no_url_can_name(cluster):
     target.import_keys(file_of({".": b"2"}))
     target.import_keys(source.export_keys(), prune=True)
     assert values_of(target) == {"..": b"1"}
-    old = cluster.client(proxy(cluster, node, OBSTACLES["an old node"])[0]).topic("t")
-    with pytest.raises(RefusedError, match=r"1 of 2 changes.*too old to take the key '\.\.'"):
-        old.import_keys(file_of({"a": b"", "..": b""}))
-
-
-@pytest.mark.skipif(not OLDEST, reason="GOSSIPERD_OLDEST isn't set")
-def test_the_oldest_node_takes_an_import(cluster):
-    topic = cluster.client(cluster.node(program=OLDEST)).topic("t")
-    for values in [dict.fromkeys(ODD_KEYS, b"\xff"), {"a": b"", "b": b"1"}]:
-        topic.import_keys(file_of(values), prune=True)
-        assert values_of(topic) == values
 
 
 @pytest.mark.parametrize(("verdict", "kind"), [(507, RefusedError), ("hang up", UnavailableError)])

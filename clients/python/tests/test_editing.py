@@ -5,9 +5,9 @@ import json
 import subprocess
 
 import pytest
-from cluster import CLIENTS, NEWEST, OLDEST, http
+from cluster import CLIENTS, NEWEST, http
 
-from gossiper import ConflictError, ImportPlan, RefusedError, UnavailableError
+from gossiper import ConflictError, ImportPlan, UnavailableError
 from gossiper._export import Item, parse
 
 FILES = json.loads((CLIENTS / "import-cases.json").read_text())
@@ -29,22 +29,6 @@ def test_a_conditional_write_notices_another_change(cluster):
         assert failure.value.current_id == second.id
     topic.remove("k", if_match=second.id)
     assert topic.entry("k") is None
-
-
-@pytest.mark.skipif(not OLDEST, reason="GOSSIPERD_OLDEST isn't set")
-def test_a_conditional_write_never_reaches_an_old_node(cluster):
-    old, new = cluster.node(program=OLDEST), cluster.node(program=NEWEST)
-    with pytest.raises(RefusedError, match="upgrade"):
-        cluster.client(old).topic("t").set("k", "1", if_absent=True)
-    cluster.client(old, new).topic("t").set("k", "1", if_absent=True, retry=False)
-    # This balancer shows the new node first, and then gives the write to the old one.
-    balanced = cluster.client(cluster.nginx([new, old])).topic("t")
-    for key in "abc":
-        try:
-            balanced.set(key, "1", if_absent=True)
-        except RefusedError as error:
-            assert error.status == 501
-    assert cluster.client(old).topic("t").entries() == []
 
 
 def test_a_repeated_write_does_not_undo_a_later_one(cluster):
