@@ -29,7 +29,7 @@ export interface Abortable {
 }
 
 export interface WriteOptions extends Abortable {
-  /** Waits until this many nodes have stored the write. Check the receipt's `reached`. */
+  /** Waits until this many nodes have stored the write. If too few do, it throws a `ReachError`. */
   reach?: number;
   /** Waits until nodes in this many zones have stored it. Nodes without a zone don't count. */
   zones?: number;
@@ -108,15 +108,15 @@ export interface MessagesOptions extends HistoryOptions {
   /** Resumes after this reader's last acknowledged message. A new one defaults to the start. */
   reader?: string | undefined;
   /**
-   * With `true`, asking for the next message acknowledges the previous one. With `false`, only
-   * `confirm()` does. By default it is on, until the client notices that the program reads ahead.
+   * A reader needs this option. With `true`, asking for the next message acknowledges the previous
+   * one, so your loop must finish each message first. With `false`, only `confirm()` acknowledges.
    */
   autoConfirm?: boolean | undefined;
 }
 
 export interface Receipt {
   id: string;
-  /** False if fewer nodes or zones than wanted confirmed in time. The others get it later. */
+  /** It is false only in the receipt of a `ReachError`. */
   reached: boolean;
   /** With `reach` or `zones`, the nodes that have confirmed. */
   at: string[];
@@ -298,7 +298,9 @@ export interface Topic {
   exportKeys(options?: PrefixOptions): Promise<string>;
   /**
    * Sets the keys of an export. An invalid one throws a `TypeError` before any write. It writes in
-   * batches, and isn't atomic: after an error, run it again.
+   * batches, and isn't atomic: after an error, run it again. At a node that isn't current, it
+   * writes the keys that differ, and then needs a current node to confirm the others, or throws an
+   * `UnavailableError` after `retryFor`.
    */
   importKeys(content: Payload, options?: ImportOptions): Promise<ImportPlan>;
   /** Returns when the values are complete. Aborting the signal later closes the view. */
@@ -351,4 +353,13 @@ export class ConflictError extends RefusedError {
 export class UnavailableError extends GossiperError {
   /** If a write has failed, this key makes it safe to try again. */
   idempotencyKey: string | undefined;
+}
+
+/** A write is stored, but fewer nodes or zones than wanted have confirmed it in time. */
+export class ReachError extends GossiperError {
+  constructor(message: string, receipt: Receipt | BatchReceipt, idempotencyKey: string);
+  /** Names the write, the nodes that have confirmed it, and the nodes that haven't. */
+  receipt: Receipt | BatchReceipt;
+  /** With this key, the same call waits again, instead of making a second write. */
+  idempotencyKey: string;
 }

@@ -225,9 +225,9 @@ def test_a_write_for_two_zones_outlasts_the_loss_of_its_site(cluster):
             ["bash", "-ec", script], env=env, capture_output=True, text=True, check=False
         )
 
-    output = run_at(europe[1]).stdout
-    assert '"zones":["eu","us"]' in output
-    assert output.count(" zone us ") == len(america)
+    accepted = run_at(europe[1])
+    assert accepted.returncode == 0
+    assert accepted.stdout.count(" zone us ") == len(america)
     for node in europe:
         node.kill()
     for node in america:
@@ -239,6 +239,10 @@ def test_a_write_for_two_zones_outlasts_the_loss_of_its_site(cluster):
     refused = run_at(america[0])
     assert refused.returncode == 1
     assert "stored, but not in 2 zones yet, only in us" in refused.stderr
+    # Without the command, the script must fail at the status that curl gets.
+    write = write.partition("\n")[2].replace("zones=2", "zones=2&timeout=10ms")
+    assert run_at(america[0]).returncode == 1
+    assert len(list(cluster.client(america[0]).topic("orders").history())) == 2
     europe[0].start()
     config = cluster.client(europe[0]).topic("config")
     wait_until(lambda: config.get("limit") == "200")

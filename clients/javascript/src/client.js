@@ -38,9 +38,6 @@ export class Gossiper {
   messages(patterns, ...rest) {
     const options = this.#options.check("messages", rest);
     const { reader: name, since = name ? "start" : "now", autoConfirm, signal } = options;
-    if (autoConfirm !== undefined && typeof autoConfirm !== "boolean") {
-      throw new TypeError("autoConfirm must be true or false");
-    }
     if (name === undefined && autoConfirm !== undefined) {
       throw new TypeError("autoConfirm needs a reader");
     }

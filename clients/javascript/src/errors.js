@@ -1,3 +1,5 @@
+/** @import { BatchReceipt, Receipt } from "../types.js" */
+
 export class GossiperError extends Error {
   name = "GossiperError";
 }
@@ -25,6 +27,19 @@ export class UnavailableError extends GossiperError {
   name = "UnavailableError";
   /** @type {string | undefined} */
   idempotencyKey;
+}
+
+export class ReachError extends GossiperError {
+  name = "ReachError";
+
+  /**
+   * @param {string} message @param {Receipt | BatchReceipt} receipt @param {string} idempotencyKey
+   */
+  constructor(message, receipt, idempotencyKey) {
+    super(message);
+    this.receipt = receipt;
+    this.idempotencyKey = idempotencyKey;
+  }
 }
 
 /**

@@ -108,7 +108,7 @@ function itemOf(data, prefix) {
     // Without the field, the base64 in "value" would pass for text.
     throw new Error(
       'unknown field "flags": Consul exports its values as base64, so convert them with ' +
-        "jq '.[] | {key, payload_base64: .value}'",
+        `jq -c '.[] | select(.key | endswith("/") | not) | {key, payload_base64: .value}'`,
     );
   }
   if (unknown !== undefined) {

@@ -1,2 +1,8 @@
 export { Gossiper } from "./client.js";
-export { ConflictError, GossiperError, RefusedError, UnavailableError } from "./errors.js";
+export {
+  ConflictError,
+  GossiperError,
+  ReachError,
+  RefusedError,
+  UnavailableError,
+} from "./errors.js";

@@ -28,21 +28,45 @@ export class Listing {
     return undefined;
   }
 
-  /** @param {string} prefix @param {AbortSignal} [signal] */
-  async all(prefix, signal) {
-    return (await this.#read(prefix, signal)).entries;
+  /**
+   * Returns all entries, and how current the node was. A page that isn't current decides that.
+   * @param {string} prefix @param {AbortSignal} [signal]
+   */
+  async read(prefix, signal) {
+    const pages = [];
+    for await (const page of this.#pages(prefix, PAGE_MAX, signal)) pages.push(page);
+    const decisive = pages.find((page) => !page.isCurrent) ?? pages[0];
+    return { ...decisive, entries: pages.flatMap((page) => page.entries) };
   }
 
   /**
-   * Like `all`, but only a node that has caught up can say that there are no keys. Another node
+   * Waits up to `retryFor` until a node that has caught up lists the keys.
+   * @param {string} prefix @param {AbortSignal} [signal]
+   */
+  async whenCurrent(prefix, signal) {
+    const end = performance.now() + this.#nodes.retryFor;
+    for (let failures = 1; ; failures++) {
+      // One key is enough to learn the node's state.
+      const { value: probe } = await this.#pages(prefix, 1, signal).next();
+      const listed = probe && !probe.isCurrent ? probe : await this.read(prefix, signal);
+      if (listed.isCurrent) return listed.entries;
+      if (performance.now() >= end) {
+        throw new UnavailableError(`the node isn't current (${listed.state})`);
+      }
+      await this.#nodes.pause(failures, signal);
+    }
+  }
+
+  /**
+   * Only a node that has caught up can say that there are no keys. Another node
    * may have missed the topic, and its empty export could replace a good backup.
    * @param {string} prefix @param {AbortSignal} [signal]
    */
   async forExport(prefix, signal) {
     const end = performance.now() + this.#nodes.retryFor;
     for (let failures = 1; ; failures++) {
-      const { entries, state } = await this.#read(prefix, signal);
-      if (entries.length > 0 || ["caught_up", "unknown"].includes(state)) return entries;
+      const { entries, state, isCurrent } = await this.read(prefix, signal);
+      if (entries.length > 0 || isCurrent) return entries;
       if (performance.now() >= end) {
         throw new UnavailableError(
           "nothing was exported, because the node has no such keys, but it isn't current " +
@@ -51,16 +75,6 @@ export class Listing {
       }
       await this.#nodes.pause(failures, signal);
     }
-  }
-
-  /**
-   * Returns all entries, and the state of the node that has sent the last page.
-   * @param {string} prefix @param {AbortSignal} [signal]
-   */
-  async #read(prefix, signal) {
-    const pages = [];
-    for await (const page of this.#pages(prefix, PAGE_MAX, signal)) pages.push(page);
-    return { entries: pages.flatMap((it) => it.entries), state: pages[pages.length - 1].state };
   }
 
   /**
@@ -80,7 +94,9 @@ export class Listing {
       const { body, headers } = await this.#nodes.request(request);
       /** @type {any[]} */
       const keys = body.keys;
-      yield { entries: keys.filter(isWanted), state: statusOf(headers).state };
+      const { state } = statusOf(headers);
+      const isCurrent = ["caught_up", "unknown"].includes(state);
+      yield { entries: keys.filter(isWanted), state, isCurrent };
       if (!body.more || keys.some((it) => !isWanted(it) && !isEarly(it))) return;
       query.after = body.next;
     }

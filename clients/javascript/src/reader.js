@@ -23,6 +23,10 @@ const TIMEOUT_MIN = 3000;
 export const UNHANDLED_MAX = 100_000;
 // Stands for all messages beyond that limit. No message has this id.
 const OVERFLOW = "";
+const CHOOSE =
+  "a reader needs autoConfirm: true or autoConfirm: false. Pass true if your loop finishes each " +
+  "message before it takes the next one, which then acknowledges the previous one. Pass false if " +
+  "it collects batches or feeds a stream or workers, and call confirm(message) after each is done";
 
 /**
  * Tracks which delivered messages are unhandled, and stores the position before the first.
@@ -35,10 +39,8 @@ export class Reader {
   #name;
   #path;
   #cursor;
-  /** `undefined` means yes, unless the application turns out to read ahead. */
-  #autoConfirm;
-  /** Whether the application itself has turned automatic acknowledgements off. */
-  isManualByChoice;
+  /** Whether asking for the next message acknowledges the previous one. */
+  isAutomatic;
   /**
    * The progress before each message, by id, in the order of delivery.
    * @type {Map<string, MessageCursor["progress"]>}
@@ -55,15 +57,15 @@ export class Reader {
 
   /**
    * @param {Nodes} nodes @param {string} name
-   * @param {MessageCursor} cursor @param {boolean} [autoConfirm]
+   * @param {MessageCursor} cursor @param {unknown} autoConfirm
    */
   constructor(nodes, name, cursor, autoConfirm) {
+    if (typeof autoConfirm !== "boolean") throw new TypeError(CHOOSE);
     this.#nodes = nodes;
     this.#name = name;
     this.#path = `/v1/readers/${segment(name)}`;
     this.#cursor = cursor;
-    this.#autoConfirm = autoConfirm;
-    this.isManualByChoice = autoConfirm === false;
+    this.isAutomatic = autoConfirm;
     this.#beforeEvent = cursor.progress;
   }
 
@@ -79,10 +81,6 @@ export class Reader {
   /** Whether the application has handled messages that the cluster doesn't know of. */
   get #isPending() {
     return this.#handled.count > this.#confirmed;
-  }
-
-  get isAutomatic() {
-    return this.#autoConfirm !== false;
   }
 
   /**
@@ -112,19 +110,6 @@ export class Reader {
 
   markAllHandled() {
     this.#unhandled.clear();
-  }
-
-  /**
-   * Redelivery is within a reader's guarantee, and losing a message is not.
-   * @param {string} cause
-   */
-  onReadAhead(cause) {
-    if (this.#autoConfirm !== undefined) return;
-    this.#autoConfirm = false;
-    this.#nodes.warn(
-      `${cause}, so the reader ${this.#name} no longer acknowledges automatically: pass ` +
-        "{ autoConfirm: false }, and call confirm(message) after handling each message",
-    );
   }
 
   /**

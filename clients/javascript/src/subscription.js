@@ -9,10 +9,6 @@ import { Stream } from "./stream.js";
 /** @import { Closable, Nodes } from "./nodes.js" */
 /** @import { Reader } from "./reader.js" */
 
-// The functions by which Node's streams read from an iterable. They fill their buffers at once.
-const NODE_STREAMS =
-  /node:internal\/streams\/from:|pump\w* \(node:internal\/streams\/pipeline:|FromIterable \(node:internal\/webstreams\//;
-
 export class Subscription {
   #nodes;
   #active;
@@ -23,8 +19,6 @@ export class Subscription {
   #items;
   #stop = new AbortController();
   #stopListening = () => {};
-  /** How many calls of `next()` are waiting for an item. */
-  #callers = 0;
   /** @type {Promise<Event[]> | undefined} */
   #opening;
   /** @type {Promise<void> | undefined} */
@@ -49,18 +43,11 @@ export class Subscription {
   }
 
   [Symbol.asyncIterator]() {
-    if (this.#reader && isCalledByStream()) this.#reader.onReadAhead("a stream reads ahead");
     return this;
   }
 
-  async next() {
-    if (this.#callers > 0) this.#reader?.onReadAhead("several calls wait for the next message");
-    this.#callers++;
-    try {
-      return await this.#items.next();
-    } finally {
-      this.#callers--;
-    }
+  next() {
+    return this.#items.next();
   }
 
   async return() {
@@ -81,7 +68,7 @@ export class Subscription {
     const areMessages = messages.every((message) => message?.id && message.position);
     if (given.length > 0 && areMessages) {
       reader.markHandled(messages);
-    } else if (given.length === 0 || !reader.isManualByChoice) {
+    } else if (given.length === 0 || reader.isAutomatic) {
       // As a callback, this gets arbitrary arguments. They mean all delivered messages.
       reader.markAllHandled();
     } else {
@@ -158,21 +145,4 @@ export class Subscription {
       this.#nodes.report(`can't confirm the last messages: ${error.message}`);
     });
   }
-}
-
-/** A stream iterates just like a loop, so only the stack tells them apart. */
-function isCalledByStream() {
-  // This leaves room for one generator in between. Deeper frames may be an unrelated stream's.
-  const frames = plainStack().split("\n").slice(4, 8);
-  return frames.some((frame) => NODE_STREAMS.test(frame));
-}
-
-/** Programs can shorten stacks, or turn them into objects. `Reflect` tolerates a frozen `Error`. */
-function plainStack() {
-  const settings = { stackTraceLimit: 10, prepareStackTrace: undefined };
-  const before = Object.keys(settings).map((name) => [name, Reflect.get(Error, name)]);
-  for (const [name, value] of Object.entries(settings)) Reflect.set(Error, name, value);
-  const { stack } = new Error();
-  for (const [name, value] of before) Reflect.set(Error, name, value);
-  return String(stack);
 }

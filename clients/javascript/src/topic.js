@@ -13,20 +13,23 @@ import {
   revisionOf,
   segment,
 } from "./encoding.js";
-import { RefusedError } from "./errors.js";
-import { exportOf, parse, planOf } from "./export.js";
+import { ReachError, RefusedError } from "./errors.js";
+import { exportOf, parse } from "./export.js";
 import { Hold } from "./hold.js";
+import { importItems } from "./import.js";
 import { Listing } from "./listing.js";
 import { BYTES } from "./nodes.js";
 import { NOT_IMPLEMENTED } from "./retries.js";
 import { View } from "./view.js";
-import { sendOnce, withCondition } from "./writes.js";
+import { randomKey, sendOnce, withCondition } from "./writes.js";
 
 /** @import * as api from "../types.js" */
 /** @import { Closable, Nodes, Request } from "./nodes.js" */
 /** @import { OptionChecker } from "./options.js" */
 
 const LINE_FEED = 10;
+// The status of a write that is stored, but has missed its `reach` or `zones`.
+const ACCEPTED = 202;
 // How long a node may take to remove a prefix. A million keys take about a minute.
 const REMOVAL_TIME_MAX = 3_600_000;
 
@@ -124,7 +127,7 @@ export class Topic {
     } catch (error) {
       if (!(error instanceof RefusedError) || error.status !== NOT_IMPLEMENTED) throw error;
     }
-    const entries = await this.#listing.all(prefixOf(prefix), signal);
+    const { entries } = await this.#listing.read(prefixOf(prefix), signal);
     const removals = entries.map(({ key }) => ({ key }));
     const rerun = "another run also removes the keys that were set meanwhile";
     await writeAll(this.#nodes, this.#path, removals, rerun, signal);
@@ -143,7 +146,7 @@ export class Topic {
   /** @type {api.Topic["entries"]} */
   async entries(...rest) {
     const { prefix, signal } = this.#options.check("entries", rest);
-    const entries = await this.#listing.all(prefixOf(prefix), signal);
+    const { entries } = await this.#listing.read(prefixOf(prefix), signal);
     return entries.map((data) => entryOf(this.name, data));
   }
 
@@ -188,16 +191,10 @@ export class Topic {
   /** @type {api.Topic["importKeys"]} */
   async importKeys(content, ...rest) {
     // A misspelled `dryRun` must not write.
-    const { prefix, prune = false, dryRun, signal } = this.#options.require("importKeys", rest);
-    const items = parse(content, prefixOf(prefix));
-    const plan = planOf(items, await this.#listing.all(prefixOf(prefix), signal), prune);
-    if (dryRun) return plan;
-    const unchanged = new Set(plan.unchanged);
-    const values = items.filter(({ key }) => !unchanged.has(key));
-    const writes = [...values, ...plan.removed.map((key) => ({ key }))];
-    const rerun = "it is safe to run the import again, which makes the rest";
-    await writeAll(this.#nodes, this.#path, writes, rerun, signal);
-    return plan;
+    const options = this.#options.require("importKeys", rest);
+    const prefix = prefixOf(options.prefix);
+    const items = parse(content, prefix);
+    return importItems(this.#nodes, this.#path, this.#listing, items, { ...options, prefix });
   }
 
   /** @type {api.Topic["view"]} */
@@ -270,7 +267,8 @@ export class Topic {
   }
 
   /** @param {Request} request @param {api.PublishOptions} options */
-  async #write(request, { reach, zones, reachTimeout = 5000, idempotencyKey, signal }) {
+  async #write(request, options) {
+    const { reach, zones, reachTimeout = 5000, idempotencyKey = randomKey(), signal } = options;
     if (reach !== undefined || zones !== undefined) {
       request.query = {
         ...request.query,
@@ -282,6 +280,14 @@ export class Topic {
     }
     const write = { field: "id", ...request, signal };
     const { status, body } = await sendOnce(this.#nodes, write, idempotencyKey);
-    return { reached: status !== 202, at: [], lacking: [], ...body };
+    const receipt = { reached: status !== ACCEPTED, at: [], lacking: [], ...body };
+    if (receipt.reached) return receipt;
+    const wanted = Object.entries({ reach, zones }).filter(([, count]) => count !== undefined);
+    throw new ReachError(
+      `the write is stored at ${receipt.at.join(", ") || "its node"}, and isn't undone, but it ` +
+        `hasn't met ${wanted.map((it) => it.join("=")).join(" and ")} within ${reachTimeout} ms`,
+      receipt,
+      idempotencyKey,
+    );
   }
 }

@@ -7,9 +7,9 @@ import { UnavailableError } from "./errors.js";
 
 /**
  * Sends a write with an idempotency key, so that all attempts count as one.
- * @param {Nodes} nodes @param {Request} request
+ * @param {Nodes} nodes @param {Request} request @param {string} idempotencyKey
  */
-export async function sendOnce(nodes, request, idempotencyKey = randomKey()) {
+export async function sendOnce(nodes, request, idempotencyKey) {
   const key = header("an idempotency key", idempotencyKey);
   const headers = { ...request.headers, "idempotency-key": key };
   try {

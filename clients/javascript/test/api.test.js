@@ -39,16 +39,11 @@ test("patterns select topics", async (cluster) => {
   assert.deepEqual(await take(gossiper.latest("a.*"), 1, "topic"), ["a.b"]);
 });
 
-test("a receipt says that too few nodes were reached", async (cluster) => {
-  const topic = cluster.client(await cluster.node()).topic("t");
-  assert.equal((await topic.publish("x", { reach: 2, reachTimeout: 10 })).reached, false);
-});
-
 test("a write waits for zones", async (cluster) => {
   const first = await cluster.newestNode("--zone", "eu");
   const gossiper = cluster.client(first);
   const topic = gossiper.topic("t");
-  assert.equal((await topic.publish("x", { zones: 2, reachTimeout: 10 })).reached, false);
+  await assert.rejects(topic.publish("x", { zones: 2, reachTimeout: 10 }), { name: "ReachError" });
   await cluster.newestNode("--zone", "us", "--join", first.address);
   const { reached, zones } = await topic.set("k", "v", { zones: 2, reachTimeout: 60_000 });
   assert.deepEqual([reached, zones], [true, ["eu", "us"]]);
@@ -66,7 +61,7 @@ test("expired messages are reported", async (cluster) => {
 test("a reader confirms only handled messages", async (cluster) => {
   const node = await cluster.node();
   const gossiper = cluster.client(node);
-  const read = () => gossiper.messages("t", { reader: "r" });
+  const read = () => gossiper.messages("t", { reader: "r", autoConfirm: true });
   await gossiper.topic("t").publishBatch(["1", "bad", "2"]);
   await assert.rejects(async () => {
     for await (const message of read()) JSON.parse(message.text);
@@ -79,7 +74,7 @@ test("a reader confirms only handled messages", async (cluster) => {
   await waitUntil(async () => (await readers())[0].behind === 0);
   await third.close();
   assert.deepEqual(await rest, ["2"]);
-  await gossiper.topic("t").messages({ reader: "other" }).ready();
+  await gossiper.topic("t").messages({ reader: "other", autoConfirm: true }).ready();
   await gossiper.removeReader("other");
   assert.equal((await readers()).length, 1);
 });
@@ -87,7 +82,7 @@ test("a reader confirms only handled messages", async (cluster) => {
 test("closing confirms the message in progress once it is handled", async (cluster) => {
   const topic = cluster.client(await cluster.node()).topic("t");
   await topic.publishBatch(["1", "2", "3"]);
-  const read = (signal) => topic.messages({ reader: "r", signal });
+  const read = (signal) => topic.messages({ reader: "r", autoConfirm: true, signal });
   const stop = new AbortController();
   const [finished, left] = [read(), read()];
   for await (const _ of finished) await finished.close();
@@ -126,7 +121,7 @@ test("invalid arguments fail at once", async (cluster) => {
     assert.throws(() => new Gossiper(url, options), /milliseconds/);
   }
   const gossiper = cluster.client({ url });
-  assert.throws(() => gossiper.messages({ reader: "r" }), /pattern/);
+  assert.throws(() => gossiper.messages({ reader: "r", autoConfirm: true }), /pattern/);
   assert.throws(() => gossiper.messages("t", { since: null }), /position/);
   await assert.rejects(gossiper.topic("t").set("k", "x", { lifetime: "30s" }), /milliseconds/);
 });

@@ -12,7 +12,7 @@ async function page(urls, foreign) {
   const { Gossiper } = await import("/src/index.js");
   const topic = new Gossiper(urls, { token: "abc" }).topic("t");
   const both = { reach: 2, reachTimeout: 60_000 };
-  const messages = await topic.messages({ reader: "page" }).ready();
+  const messages = await topic.messages({ reader: "page", autoConfirm: true }).ready();
   const next = async () => (await messages.next()).value.text;
   await topic.publish("before", both);
   const view = await topic.view();

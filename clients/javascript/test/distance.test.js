@@ -45,7 +45,7 @@ for (const size of [1, 30_000]) {
       const page = await fetch(`${node.url}/v1/topics/t/messages?reader=r`);
       return (await page.json()).messages.length;
     };
-    const messages = await far.messages({ reader: "r" }).ready();
+    const messages = await far.messages({ reader: "r", autoConfirm: true }).ready();
     const texts = NUMBERS.map((it) => it.padEnd(size));
     for (const text of texts) await near.publish(text);
     await withFewRequests(link, async () =>

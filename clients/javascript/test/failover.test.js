@@ -159,7 +159,7 @@ test("behind a load balancer, a subscription leaves an isolated node", async (cl
   const topic = cluster.client(await cluster.balancer(targets), { onWarning }).topic("t");
   const messages = await topic.messages().ready();
   // This leaves an idle connection to the node in the client's pool.
-  await topic.publish("before", { reach: 3 });
+  await topic.publish("before", { reach: 3, reachTimeout: 60_000 });
   assert.deepEqual(await take(messages, 1), ["before"]);
 
   // With another secret, a node is as isolated as behind a firewall.
@@ -192,7 +192,7 @@ test("subscriptions wait for a late token file", async (cluster) => {
   const fixed = cluster.client(node, { token: "old" }).messages("t", { since: "start" });
   const waiting = [
     topic.messages({ since: "start" }),
-    topic.messages({ reader: "r" }),
+    topic.messages({ reader: "r", autoConfirm: true }),
     topic.latest(),
   ];
   for (const it of [fixed, ...waiting]) await it.next();

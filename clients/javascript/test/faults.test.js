@@ -21,7 +21,7 @@ for (const route of ["a list", "nginx"]) {
     const others = nodes.splice(4);
     const topic = cluster.client(route === "nginx" ? await cluster.nginx(nodes) : nodes).topic("t");
     const plain = await topic.messages().ready();
-    const named = await topic.messages({ reader: "r", since: "now" }).ready();
+    const named = await topic.messages({ reader: "r", autoConfirm: true, since: "now" }).ready();
     for (const node of others) await node.kill();
     const results = [plain, named].map((it) => take(it, 3 * 300 + 1));
     const published = [];
@@ -35,7 +35,7 @@ for (const route of ["a list", "nginx"]) {
     for (const result of results) assert.deepEqual(await result, [...published, "end"]);
     await named.confirm();
     await topic.publish("next");
-    assert.deepEqual(await take(topic.messages({ reader: "r" }), 1), ["next"]);
+    assert.deepEqual(await take(topic.messages({ reader: "r", autoConfirm: true }), 1), ["next"]);
   });
 }
 
@@ -69,7 +69,7 @@ test("an acknowledgement doesn't keep a reader at a hung node", async (cluster) 
   const direct = cluster.client(nodes[1]).topic("t");
   // With this `timeout`, only `idleTimeout` can end the acknowledgement before the test does.
   const client = cluster.client(nodes, { idleTimeout: 3000, timeout: 3_600_000 });
-  const messages = await client.messages("t", { reader: "r" }).ready();
+  const messages = await client.messages("t", { reader: "r", autoConfirm: true }).ready();
   await direct.publish("x");
   assert.deepEqual(await take(messages, 1), ["x"]);
   await nodes[0].pause();
@@ -108,12 +108,12 @@ test("a failed publish can be repeated", async (cluster) => {
 test("a reader moves to a node that has not heard of it", async (cluster) => {
   const [a, b] = [await cluster.node(), await cluster.node()];
   const topic = cluster.client([a, b]).topic("t");
-  const messages = await topic.messages({ reader: "r", since: "now" }).ready();
+  const messages = await topic.messages({ reader: "r", autoConfirm: true, since: "now" }).ready();
   await a.kill();
   await topic.publishBatch(["1", "2"]);
   assert.deepEqual(await take(messages, 2), ["1", "2"]);
   await messages.close();
-  assert.deepEqual(await take(topic.messages({ reader: "r" }), 1), ["2"]);
+  assert.deepEqual(await take(topic.messages({ reader: "r", autoConfirm: true }), 1), ["2"]);
 });
 
 test("latest reports only the differences after a gap", async (cluster) => {
@@ -214,7 +214,10 @@ test("limits are reported, and not retried at another node", async (cluster) => 
     for (const key of range(10)) await gossiper.topic("t").set(`${key}`, "x".repeat(100_000));
   }, /^RefusedError.*remove keys.*\(HTTP 507\)/);
   const patterns = range(30).map((number) => number + "x".repeat(200));
-  await assert.rejects(gossiper.messages(patterns, { reader: "r" }).next(), /bytes.*HTTP 413/);
+  await assert.rejects(
+    gossiper.messages(patterns, { reader: "r", autoConfirm: true }).next(),
+    /bytes.*HTTP 413/,
+  );
 });
 
 test("a damaged key never looks absent", async (cluster) => {

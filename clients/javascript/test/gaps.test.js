@@ -33,7 +33,7 @@ test("a reader acknowledges a notice only with the next message", async (cluster
     response.writeHead(200, { "content-type": "text/event-stream" });
     response.write(events.map((event, number) => `id: p.${number}\n${event}\n\n`).join(""));
   });
-  const messages = cluster.client(node).messages("t", { reader: "r" });
+  const messages = cluster.client(node).messages("t", { reader: "r", autoConfirm: true });
   assert.deepEqual(await take(messages, 2, "afterGap"), [false, true]);
   await messages.close();
   assert.deepEqual(acknowledged, ["p.0"]);

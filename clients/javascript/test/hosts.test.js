@@ -15,7 +15,7 @@ test("every method warns once of what it ignores", async (cluster) => {
   const gossiper = cluster.client(await cluster.node(), { onWarning, retries: 3 });
   assert.match(warnings.pop(), /^Gossiper\(\) ignores the unknown option "retries".*retryFor/);
   const topic = gossiper.topic("t");
-  await topic.messages({ reader: "r" }).ready();
+  await topic.messages({ reader: "r", autoConfirm: true }).ready();
   const tables = [
     [gossiper, { topic: ["t"], messages: ["t"], history: ["t"], latest: ["t"], members: [] }],
     [gossiper, { removeReader: ["r"] }],
@@ -118,7 +118,7 @@ test("a private CA is trusted on request", async (cluster) => {
   const { ca } = cluster;
   const gossiper = cluster.client(node, { ca, onWarning: assert.fail });
   const topic = gossiper.topic("t");
-  const messages = await topic.messages({ reader: "r" }).ready();
+  const messages = await topic.messages({ reader: "r", autoConfirm: true }).ready();
   await topic.publish("€".repeat(300_000), { idempotencyKey: "€" });
   await assert.rejects(topic.publish("other", { idempotencyKey: "€" }), { status: 422 });
   assert.deepEqual(await take(messages, 1), ["€".repeat(300_000)]);

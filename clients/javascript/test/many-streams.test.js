@@ -21,7 +21,7 @@ function countRequests(cluster) {
 test("views share their probes, and fail over", async (cluster) => {
   const nodes = await cluster.nodes(3);
   const [topic, stop] = [cluster.client(nodes).topic("t"), new AbortController()];
-  await topic.set("k", "1", { reach: 3 });
+  await topic.set("k", "1", { reach: 3, reachTimeout: 60_000 });
   const counts = countRequests(cluster);
   const aborted = topic.view({ signal: stop.signal });
   const opening = Promise.all(many(() => topic.view()));

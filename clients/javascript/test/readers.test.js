@@ -1,4 +1,4 @@
-// Acknowledging by hand, and programs that read ahead.
+// Acknowledging by hand, and the choice of how to acknowledge.
 
 import assert from "node:assert/strict";
 import channels from "node:diagnostics_channel";
@@ -14,7 +14,7 @@ async function setUp(cluster, count = 10) {
   const topic = cluster.client(await cluster.node(), { onWarning }).topic("t");
   await topic.publishBatch(Array.from({ length: count }, (_, number) => `${number}`));
   async function resumesAt(reader = "r") {
-    for await (const { text } of topic.messages({ reader })) return text;
+    for await (const { text } of topic.messages({ reader, autoConfirm: false })) return text;
   }
   return { topic, warnings, resumesAt };
 }
@@ -51,7 +51,6 @@ test("a reader resumes at its first unacknowledged message", async (cluster) => 
   await messages.confirm(batch[2]);
   assert.equal(await resumesAt(), "4");
   assert.throws(() => topic.messages({ autoConfirm: false }), /needs a reader/);
-  assert.throws(() => topic.messages({ reader: "r", autoConfirm: "false" }), /true or false/);
 });
 
 test("confirm without messages covers what was delivered", async (cluster) => {
@@ -60,7 +59,7 @@ test("confirm without messages covers what was delivered", async (cluster) => {
   await take(manual, 3);
   await manual.confirm();
   assert.equal(await resumesAt(), "3");
-  const automatic = topic.messages({ reader: "r" });
+  const automatic = topic.messages({ reader: "r", autoConfirm: true });
   await take(automatic, 1).then(automatic.confirm.bind(automatic));
   assert.equal(await resumesAt(), "4");
 });
@@ -88,70 +87,45 @@ test("a pipeline acknowledges what its destination has handled", async (cluster)
   assert.deepEqual(warnings, []);
 });
 
-test("reading ahead stops automatic acknowledgements", async (cluster) => {
-  // These overflow the destination's buffer, so that the pipeline notices its failure.
-  const { topic, warnings, resumesAt } = await setUp(cluster, 50);
-  async function* forward(source) {
-    for await (const message of source) yield message;
-  }
-  const hosts = {
-    pipeline: (it) => pipeline(it, failing()),
-    generator: (it) => pipeline(it, forward, failing()),
-    from: (it) => pipeline(Readable.from(it), failing()),
-    wrapped: (it) => pipeline(Readable.from(forward(it)), failing()),
-    concurrent: (it) => Promise.all([it.next(), it.next(), it.next()]),
-  };
-  if (ReadableStream.from) {
-    hosts.web = (it) => ReadableStream.from(it).pipeTo(Writable.toWeb(failing()));
-  }
-  for (const [reader, consume] of Object.entries(hosts)) {
-    const messages = topic.messages({ reader });
-    await consume(messages).catch((error) => assert.equal(error.message, "down"));
-    await messages.close();
-    assert.equal(await resumesAt(reader), "0", reader);
-    assert.match(warnings.splice(0).join(), /^[^{]*\{ autoConfirm: false \}[^{]*$/, reader);
+test("a reader must choose how it acknowledges", async (cluster) => {
+  const gossiper = cluster.client(await cluster.node());
+  const refusal = { name: "TypeError", message: /Pass true if.*Pass false if.*confirm\(message\)/ };
+  for (const autoConfirm of [undefined, null, "false", 0]) {
+    assert.throws(() => gossiper.topic("t").messages({ reader: "r", autoConfirm }), refusal);
+    assert.throws(() => gossiper.messages("t", { reader: "r", autoConfirm }), refusal);
   }
 });
 
-test("a loop at the end of a pipeline, and autoConfirm, still acknowledge", async (cluster) => {
+test("without autoConfirm, a program that reads ahead loses nothing", async (cluster) => {
+  // These overflow the destination's buffer, so that the pipeline notices its failure.
+  const { topic, warnings, resumesAt } = await setUp(cluster, 50);
+  const hosts = {
+    pipeline: (it) => pipeline(it, failing()),
+    web: (it) => ReadableStream.from(it).pipeTo(Writable.toWeb(failing())),
+    concurrent: (it) => Promise.all([it.next(), it.next(), it.next()]),
+    batch: (it) => next(it, 20),
+  };
+  for (const [reader, consume] of Object.entries(hosts)) {
+    const messages = topic.messages({ reader, autoConfirm: false });
+    await consume(messages).catch((error) => assert.equal(error.message, "down"));
+    await messages.close();
+    assert.equal(await resumesAt(reader), "0", reader);
+  }
+  assert.deepEqual(warnings, []);
+});
+
+test("with autoConfirm, asking for a message acknowledges the previous one", async (cluster) => {
   const { topic, warnings, resumesAt } = await setUp(cluster);
-  const looped = topic.messages({ reader: "r" });
+  const looped = topic.messages({ reader: "r", autoConfirm: true });
   await pipeline(looped, async (source) => {
     for await (const { text } of source) if (text === "2") break;
   });
   assert.equal(await resumesAt(), "2");
-  const forced = topic.messages({ reader: "r", autoConfirm: true });
-  await Promise.all([forced.next(), forced.next(), forced.next()]);
-  await forced.close();
+  const concurrent = topic.messages({ reader: "r", autoConfirm: true });
+  await Promise.all([concurrent.next(), concurrent.next(), concurrent.next()]);
+  await concurrent.close();
   assert.equal(await resumesAt(), "4");
   assert.deepEqual(warnings, []);
-});
-
-test("confirm stays usable as a callback after reading ahead", async (cluster) => {
-  const { topic, resumesAt } = await setUp(cluster);
-  const messages = topic.messages({ reader: "r" });
-  await Promise.all([messages.next(), messages.next()]).then(messages.confirm.bind(messages));
-  assert.equal(await resumesAt(), "2");
-});
-
-test("streams are noticed however the program formats its stacks", async (cluster) => {
-  const { topic, warnings, resumesAt } = await setUp(cluster, 50);
-  const settings = { short: ["stackTraceLimit", 0], raw: ["prepareStackTrace", (_, all) => all] };
-  for (const [reader, [name, value]] of Object.entries(settings)) {
-    const [messages, before] = [topic.messages({ reader }), Error[name]];
-    Error[name] = value;
-    let stream;
-    try {
-      stream = Readable.from(messages);
-      assert.equal(Error[name], value);
-    } finally {
-      Error[name] = before;
-    }
-    await assert.rejects(pipeline(stream, failing()), /down/);
-    await messages.close();
-    assert.equal(await resumesAt(reader), "0", reader);
-    assert.equal(warnings.splice(0).length, 1, reader);
-  }
 });
 
 test("messages beyond the limit are not skipped", async () => {

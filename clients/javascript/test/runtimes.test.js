@@ -130,7 +130,7 @@ for (const name of ["undici", "node-fetch"]) {
       const gossiper = new Gossiper("${node.url}", { retryFor: 0, timeout: 60_000 });
       const topic = gossiper.topic("t");
       await topic.set("k", new TextEncoder().encode("€"));
-      const [view, messages] = [await topic.view(), topic.messages({ reader: "r" })];
+      const [view, messages] = [await topic.view(), topic.messages({ reader: "r", autoConfirm: true })];
       const { value } = await messages.next();
       await messages.confirm();
       console.log(await topic.get("k"), view.get("k"), value.text, typeof (await topic.get("no")));

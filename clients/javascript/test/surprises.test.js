@@ -66,7 +66,7 @@ test("a reader acknowledges again", async (cluster) => {
   const { node, topicAt, hasPrinted } = await setUp(cluster);
   const topic = topicAt(node);
   await topic.publish("0");
-  const messages = topic.messages({ reader: "r" });
+  const messages = topic.messages({ reader: "r", autoConfirm: true });
   await messages.next();
   const errors = surprise(cluster, Nodes.prototype, "request");
   const next = messages.next();
@@ -74,6 +74,6 @@ test("a reader acknowledges again", async (cluster) => {
   await topic.publish("1");
   assert.equal((await next).value.text, "1");
   await messages.close();
-  assert.deepEqual(await take(topic.messages({ reader: "r" }), 1), ["1"]);
+  assert.deepEqual(await take(topic.messages({ reader: "r", autoConfirm: true }), 1), ["1"]);
   assert.ok(hasPrinted(/can't confirm .*surprise/));
 });

@@ -16,7 +16,7 @@ test("a view fails over with only what it has missed", async (cluster) => {
   const [first, second] = await cluster.newestNodes(2);
   const topic = cluster.client(second).topic("t");
   for (const key of "abc") await topic.set(key, "1");
-  await topic.remove("c", { reach: 2 });
+  await topic.remove("c", { reach: 2, reachTimeout: 60_000 });
   const view = await cluster.client([first, second]).topic("t").view();
   const heard = listen(cluster);
   await first.kill();

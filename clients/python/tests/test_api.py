@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from cluster import CLIENTS, NEWEST, Cluster, http, wait_until
 
-from gossiper import Change, Gossiper, GossiperError, RefusedError
+from gossiper import Change, Gossiper, GossiperError, ReachError, RefusedError
 
 README = (CLIENTS / "python/README.md").read_text()
 
@@ -70,16 +70,12 @@ def test_patterns_select_topics(cluster: Cluster) -> None:
     assert next(gossiper.latest("a.*")) == Change("a.b", "k", b"1")
 
 
-def test_a_receipt_says_that_too_few_nodes_were_reached(cluster: Cluster) -> None:
-    topic = cluster.client(cluster.node()).topic("t")
-    assert not topic.publish("x", reach=2, reach_timeout=0.01).reached
-
-
 def test_a_write_waits_for_zones(cluster: Cluster) -> None:
     first = cluster.node("--zone=eu", program=NEWEST)
     gossiper = cluster.client(first)
     topic = gossiper.topic("t")
-    assert not topic.publish("x", zones=2, reach_timeout=0.01).reached
+    with pytest.raises(ReachError, match="zones=2"):
+        topic.publish("x", zones=2, reach_timeout=0.01)
     cluster.node("--zone=us", f"--join={first.address}", program=NEWEST)
     for receipt in [
         topic.publish("x", zones=2, reach_timeout=60),
@@ -107,18 +103,18 @@ def test_a_reader_confirms_only_handled_messages(cluster: Cluster) -> None:
     topic = gossiper.topic("t")
     topic.publish_batch(["1", "0", "2"])
     with pytest.raises(ZeroDivisionError):
-        for message in topic.messages(reader="r"):
+        for message in topic.messages(reader="r", auto_confirm=True):
             print(1 / message.json())
-    with topic.messages(reader="r") as messages:
+    with topic.messages(reader="r", auto_confirm=True) as messages:
         assert next(messages).text == "0"
         messages.confirm()
-    with topic.messages(reader="r") as messages:
+    with topic.messages(reader="r", auto_confirm=True) as messages:
         assert next(messages).text == "2"
         with pytest.raises(TimeoutError):
             messages.receive(timeout=0.01)
         wait_until(lambda: http.get(f"{node.url}/v1/readers").json()["readers"][0]["behind"] == 0)
     gossiper.remove_reader("r")
-    assert next(topic.messages(reader="r")).text == "1"
+    assert next(topic.messages(reader="r", auto_confirm=True)).text == "1"
 
 
 def test_refusals_are_not_retried(cluster: Cluster) -> None:
@@ -164,7 +160,7 @@ def test_closing_ends_a_loop_in_another_thread(cluster: Cluster) -> None:
 def test_cancelling_and_breaking_lose_no_message(cluster: Cluster) -> None:
     async def main(url: str) -> None:
         async with Gossiper(url) as gossiper:
-            messages = gossiper.messages("t", reader="r")
+            messages = gossiper.messages("t", reader="r", auto_confirm=True)
             with pytest.raises(TimeoutError):
                 await asyncio.wait_for(anext(messages), 0.05)
             await gossiper.topic("t").publish_batch(["a", "b", "c"])
@@ -172,7 +168,7 @@ def test_cancelling_and_breaking_lose_no_message(cluster: Cluster) -> None:
             async for _ in messages:
                 break
         async with Gossiper(url) as gossiper:
-            assert (await anext(gossiper.messages("t", reader="r"))).text == "b"
+            assert (await anext(gossiper.messages("t", reader="r", auto_confirm=True))).text == "b"
 
     asyncio.run(main(cluster.node().url))
 

@@ -30,7 +30,7 @@ OPENERS = {
     "latest": lambda topic: topic.latest(),
     "messages": lambda topic: topic.messages(),
     "history": lambda topic: topic.history(),
-    "reader": lambda topic: topic.messages(reader="r"),
+    "reader": lambda topic: topic.messages(reader="r", auto_confirm=True),
     "hold": lambda topic: topic.hold("held", "1", ttl=600),
 }
 
@@ -208,7 +208,7 @@ def test_a_cancelled_confirm_is_still_stored(cluster, closes):
     async def main():
         async with Gossiper(node.url, timeout=120) as gossiper:
             await gossiper.topic("t").publish_batch(["0", "1"])
-            async with gossiper.messages("t", reader="r") as messages:
+            async with gossiper.messages("t", reader="r", auto_confirm=True) as messages:
                 await anext(messages)
                 # The acknowledgement waits for this lock, so no request has left at the deadline.
                 await messages._reader._sending.acquire()
@@ -220,7 +220,7 @@ def test_a_cancelled_confirm_is_still_stored(cluster, closes):
                     messages._reader._sending.release()
                     await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
                 assert asyncio.all_tasks() == {asyncio.current_task()}
-                async with gossiper.messages("t", reader="r") as second:
+                async with gossiper.messages("t", reader="r", auto_confirm=True) as second:
                     assert (await anext(second)).text == "1"
 
     asyncio.run(main())

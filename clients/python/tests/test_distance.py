@@ -91,7 +91,7 @@ def link(cluster):
 @pytest.mark.parametrize("size", [1, 30_000])
 def test_a_reader_keeps_up_with_live_messages(link, size):
     texts = [it.ljust(size) for it in NUMBERS]
-    with link.far.messages(reader="r") as messages:
+    with link.far.messages(reader="r", auto_confirm=True) as messages:
         link.publish_singly(texts)
         with link.few_requests():
             assert [next(messages).text for _ in texts] == texts
@@ -104,7 +104,10 @@ def test_a_reader_keeps_up_in_a_busy_event_loop(link):
         asyncio.get_running_loop().call_soon(block)
 
     async def main():
-        async with Gossiper(link.url) as gossiper, gossiper.messages("t", reader="r") as messages:
+        async with (
+            Gossiper(link.url) as gossiper,
+            gossiper.messages("t", reader="r", auto_confirm=True) as messages,
+        ):
             await asyncio.to_thread(link.publish_singly, NUMBERS[:40])
             block()
             with link.few_requests():
@@ -115,7 +118,7 @@ def test_a_reader_keeps_up_in_a_busy_event_loop(link):
 
 def test_a_waiting_reader_acknowledges_only_the_finished_messages(link, monkeypatch):
     monkeypatch.setattr(_reader, "INTERVAL", 3600)
-    with link.far.messages(reader="r") as messages:
+    with link.far.messages(reader="r", auto_confirm=True) as messages:
         link.near.publish("finished")
         next(messages)
         link.holds_answers = True
@@ -132,7 +135,7 @@ def test_a_waiting_reader_acknowledges_only_the_finished_messages(link, monkeypa
 def test_a_reader_acknowledges_during_a_backlog(link, monkeypatch):
     monkeypatch.setattr(_reader, "INTERVAL", 0.2)
     link.near.publish_batch(NUMBERS[:5])
-    with link.far.messages(reader="r") as messages:
+    with link.far.messages(reader="r", auto_confirm=True) as messages:
         for number in range(3):
             next(messages)
             time.sleep(_reader.INTERVAL)

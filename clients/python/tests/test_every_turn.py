@@ -107,7 +107,7 @@ async def history(gossiper):
 
 
 async def reader(gossiper):
-    async with gossiper.topic("t").messages(reader=uuid.uuid4().hex) as messages:
+    async with gossiper.topic("t").messages(reader=uuid.uuid4().hex, auto_confirm=True) as messages:
         await anext(messages)
         await messages.confirm()
 

@@ -193,7 +193,7 @@ def test_behind_a_load_balancer_a_subscription_leaves_an_isolated_node(cluster, 
     client = cluster.client(cluster.balancer(targets))
     with client.messages("t") as messages:
         # This leaves an idle connection to the node in the client's pool.
-        client.topic("t").publish("before", reach=3)
+        client.topic("t").publish("before", reach=3, reach_timeout=60)
         assert messages.receive().text == "before"
         # With another secret, a node is as isolated as behind a firewall.
         secret.unlink()
@@ -246,7 +246,11 @@ def test_subscriptions_wait_for_a_late_token_file(cluster, caplog):
     topic = cluster.client(node, token_file=ours).topic("t")
     topic.set("k", "1")
     fixed = cluster.client(node, token="old").messages("t", since="start")
-    waiting = [topic.messages(since="start"), topic.messages(reader="r"), topic.latest()]
+    waiting = [
+        topic.messages(since="start"),
+        topic.messages(reader="r", auto_confirm=True),
+        topic.latest(),
+    ]
     assert [it.receive().payload for it in [fixed, *waiting]] == [b"1"] * 4
     theirs.write_text("new")
     node.process.send_signal(signal.SIGHUP)

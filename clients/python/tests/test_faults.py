@@ -30,7 +30,10 @@ def test_each_message_arrives_once_while_the_nodes_die(
     nodes, others = nodes[:4], nodes[4:]
     gossiper = cluster.client(*([cluster.nginx(nodes)] if behind_nginx else nodes))
     topic = gossiper.topic("t")
-    with topic.messages() as plain, topic.messages(reader="r", since="now") as named:
+    with (
+        topic.messages() as plain,
+        topic.messages(reader="r", auto_confirm=True, since="now") as named,
+    ):
         for node in others:
             node.kill()
         pool = ThreadPoolExecutor()
@@ -45,7 +48,7 @@ def test_each_message_arrives_once_while_the_nodes_die(
         assert [it.result() for it in results] == [[*published, "end"]] * 2
         named.confirm()
     topic.publish("next")
-    assert take(topic.messages(reader="r"), 1) == ["next"]
+    assert take(topic.messages(reader="r", auto_confirm=True), 1) == ["next"]
 
 
 def test_restarts_before_the_first_message_lose_nothing(cluster: Cluster) -> None:
@@ -75,7 +78,7 @@ def test_an_acknowledgement_does_not_keep_a_reader_at_a_hung_node(cluster: Clust
     direct = cluster.client(nodes[1]).topic("t")
     # With this `timeout`, only `idle_timeout` can end the acknowledgement before the test does.
     client = cluster.client(*nodes, idle_timeout=3, timeout=3600)
-    with client.messages("t", reader="r") as messages:
+    with client.messages("t", reader="r", auto_confirm=True) as messages:
         direct.publish("x")
         assert take(messages, 1) == ["x"]
         nodes[0].pause()
@@ -112,11 +115,11 @@ def test_a_failed_publish_can_be_repeated(cluster: Cluster) -> None:
 def test_a_reader_moves_to_a_node_that_has_not_heard_of_it(cluster: Cluster) -> None:
     a, b = cluster.node(), cluster.node()
     topic = cluster.client(a, b).topic("t")
-    with topic.messages(reader="r", since="now") as messages:
+    with topic.messages(reader="r", auto_confirm=True, since="now") as messages:
         a.kill()
         topic.publish_batch(["1", "2"])
         assert take(messages, 2) == ["1", "2"]
-    assert take(topic.messages(reader="r"), 1) == ["2"]
+    assert take(topic.messages(reader="r", auto_confirm=True), 1) == ["2"]
 
 
 def test_latest_reports_only_the_differences_after_a_gap(cluster: Cluster) -> None:
@@ -228,7 +231,11 @@ def test_limits_are_reported_and_not_retried_at_another_node(cluster):
         for key in range(10):
             gossiper.topic("t").set(str(key), "x" * 100_000)
     with pytest.raises(RefusedError, match=r"bytes.*\(HTTP 413\)"):
-        next(gossiper.messages(*(f"{it}{'x' * 200}" for it in range(30)), reader="r"))
+        next(
+            gossiper.messages(
+                *(f"{it}{'x' * 200}" for it in range(30)), reader="r", auto_confirm=True
+            )
+        )
 
 
 def test_a_damaged_key_never_looks_absent(cluster, caplog, monkeypatch):

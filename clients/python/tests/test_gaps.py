@@ -42,7 +42,7 @@ def test_a_reader_acknowledges_a_notice_only_with_the_next_message(cluster):
             it.wfile.write("".join(f"id: p.{n}\n{e}\n\n" for n, e in enumerate(events)).encode())
 
     topic = cluster.client(cluster.fake(answer)).topic("t")
-    with topic.messages(reader="r") as messages:
+    with topic.messages(reader="r", auto_confirm=True) as messages:
         assert [next(messages).after_gap for _ in range(2)] == [False, True]
     assert acknowledged == ["p.0"]
     messages.confirm()

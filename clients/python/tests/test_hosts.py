@@ -44,7 +44,7 @@ def test_a_subscription_ends_with_its_loop(cluster):
     node = cluster.node()
     topic = cluster.client(node).topic("t")
     topic.publish_batch(["1", "2", "3"])
-    messages = Gossiper(node.url).messages("t", reader="r")
+    messages = Gossiper(node.url).messages("t", reader="r", auto_confirm=True)
 
     async def take_two():
         return [(await anext(messages)).text for _ in range(2)]
@@ -52,7 +52,7 @@ def test_a_subscription_ends_with_its_loop(cluster):
     assert asyncio.run(take_two()) == ["1", "2"]
     with pytest.raises(GossiperError, match="another event loop"):
         asyncio.run(take_two())
-    assert next(topic.messages(reader="r")).text == "2"
+    assert next(topic.messages(reader="r", auto_confirm=True)).text == "2"
 
 
 def test_closing_ends_a_subscription_in_another_loop(cluster):
@@ -122,7 +122,7 @@ FORK = """
     with Gossiper(URL, retry_for=0, timeout=60) as gossiper:
         topic = gossiper.topic("t")
         topic.publish("parent")
-        with topic.messages(reader="r") as messages:
+        with topic.messages(reader="r", auto_confirm=True) as messages:
             assert next(messages).text == "parent"
             for _ in range(2):
                 if os.fork() == 0:
@@ -234,7 +234,7 @@ def test_gevent_runs_other_greenlets_and_sees_no_event_loop(cluster, first):
 
         with Gossiper(URL, timeout=60) as one:
             other = Gossiper(URL.replace("127.0.0.1", "localhost"), timeout=60).topic("t")
-            with one.messages("t", reader="r") as messages:
+            with one.messages("t", reader="r", auto_confirm=True) as messages:
                 with gevent.Timeout(0.01, False):
                     next(messages)
                 reader = gevent.spawn(lambda: {next(messages).text for _ in range(50)})

@@ -29,7 +29,7 @@ def test_views_share_their_probes_and_fail_over(cluster, counts):
     async def main():
         async with Gossiper([it.url for it in nodes], timeout=60, retry_for=120) as gossiper:
             topic = gossiper.topic("t")
-            await topic.set("k", "1", reach=3)
+            await topic.set("k", "1", reach=3, reach_timeout=60)
             cancelled, *opening = [asyncio.ensure_future(topic.view()) for _ in range(101)]
             while not counts["/v1/members"]:
                 await asyncio.sleep(0)

@@ -63,7 +63,7 @@ def test_a_useless_proxy_matters_only_where_it_applies(cluster, monkeypatch):
 def test_a_private_ca_is_trusted_on_request(cluster, monkeypatch):
     node, ca = cluster.tls_node(), cluster.folder / "ca.pem"
     topic = cluster.client(node, ca_file=ca).topic("t")
-    with topic.messages(reader="r") as messages:
+    with topic.messages(reader="r", auto_confirm=True) as messages:
         topic.publish("x")
         assert next(messages).text == "x"
     saved_on_windows = cluster.folder / "windows.pem"

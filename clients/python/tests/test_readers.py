@@ -1,10 +1,9 @@
-"""Acknowledging by hand, and programs that read ahead."""
+"""Acknowledging by hand, and the choice of how to acknowledge."""
 
 import asyncio
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from multiprocessing.pool import ThreadPool
 
 import pytest
 from cluster import http, wait_until
@@ -21,7 +20,7 @@ def topic(cluster):
 
 
 def resumes_at(topic):
-    with topic.messages(reader="r") as messages:
+    with topic.messages(reader="r", auto_confirm=True) as messages:
         return next(messages).text
 
 
@@ -68,7 +67,10 @@ def test_concurrent_acknowledgements_share_a_request(cluster, caplog):
 
 def test_a_timeout_leaves_no_handled_message_unacknowledged(cluster, monkeypatch):
     async def main(node):
-        async with Gossiper(node.url) as gossiper, gossiper.messages("t", reader="r") as messages:
+        async with (
+            Gossiper(node.url) as gossiper,
+            gossiper.messages("t", reader="r", auto_confirm=True) as messages,
+        ):
             topic = gossiper.topic("t")
             await topic.publish("0")
             assert (await anext(messages)).text == "0"
@@ -86,8 +88,8 @@ def test_a_timeout_leaves_no_handled_message_unacknowledged(cluster, monkeypatch
     asyncio.run(main(cluster.node()))
 
 
-def test_a_pool_of_workers_loses_no_message(topic, caplog):
-    messages, seen = topic.messages(reader="r"), threading.Event()
+def test_a_pool_of_workers_loses_no_message(topic):
+    messages, seen = topic.messages(reader="r", auto_confirm=False), threading.Event()
 
     def fail(message):
         if message.text == "4":
@@ -99,24 +101,27 @@ def test_a_pool_of_workers_loses_no_message(topic, caplog):
         list(pool.map(fail, messages))
     assert seen.is_set()
     assert resumes_at(topic) == "0"
-    assert "auto_confirm=False" in caplog.text
 
 
-@pytest.mark.parametrize("new_pool", [ThreadPoolExecutor, ThreadPool])
-def test_a_worker_that_takes_one_message_does_not_read_ahead(topic, caplog, new_pool):
-    with topic.messages(reader="r") as messages, new_pool(1) as pool:
-        iterator = iter(messages)
-        for _ in range(3):
-            if new_pool is ThreadPool:
-                pool.apply(next, [iterator])
-            else:
-                # This is what `asyncio.to_thread(next, iterator)` does.
-                pool.submit(next, iterator).result()
-    assert resumes_at(topic) == "2"
-    assert "auto_confirm" not in caplog.text
+@pytest.mark.parametrize("choice", [{}, {"auto_confirm": None}, {"auto_confirm": "false"}])
+def test_a_reader_must_choose_how_it_acknowledges(topic, choice):
+    advice = r"Pass True if.*Pass False if.*confirm\(message\)"
+    with pytest.raises(TypeError, match=advice):
+        topic.messages(reader="r", **choice)
+    with pytest.raises(TypeError, match=advice):
+        Gossiper("http://127.0.0.1:1").messages("t", reader="r", **choice)
 
 
-@pytest.mark.parametrize(("auto_confirm", "first"), [(None, "0"), (True, "2")])
+@pytest.mark.parametrize(("auto_confirm", "first"), [(False, "0"), (True, "3")])
+def test_a_failing_loop_acknowledges_only_on_request(topic, auto_confirm, first):
+    with pytest.raises(ConnectionError):
+        for message in topic.messages(reader="r", auto_confirm=auto_confirm):
+            if message.text == "3":
+                raise ConnectionError("the database is down")
+    assert resumes_at(topic) == first
+
+
+@pytest.mark.parametrize(("auto_confirm", "first"), [(False, "0"), (True, "2")])
 def test_concurrent_callers_acknowledge_only_on_request(cluster, auto_confirm, first):
     async def main(url):
         async with Gossiper(url) as gossiper:
@@ -134,7 +139,7 @@ def test_an_interrupted_call_does_not_swallow_its_message(topic, monkeypatch):
         wait_until(lambda: call._task and call._task.done())
         raise KeyboardInterrupt
 
-    with topic.messages(reader="r") as messages:
+    with topic.messages(reader="r", auto_confirm=True) as messages:
         with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
             patch.setattr(Call, "result", interrupt)
             next(messages)

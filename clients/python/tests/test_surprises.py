@@ -99,14 +99,14 @@ def test_callbacks_run_once_a_thread_can_start(cluster, surprise):
 def test_a_reader_acknowledges_again(cluster, surprise):
     topic = cluster.client(cluster.node()).topic("t")
     topic.publish("0")
-    with topic.messages(reader="r") as messages:
+    with topic.messages(reader="r", auto_confirm=True) as messages:
         next(messages)
         errors = fail_requests(surprise, "POST", "/v1/readers")
         while errors:
             with pytest.raises(TimeoutError):
                 messages.receive(timeout=0.05)
     topic.publish("1")
-    assert next(iter(topic.messages(reader="r"))).text == "1"
+    assert next(iter(topic.messages(reader="r", auto_confirm=True))).text == "1"
 
 
 def test_a_long_request_goes_on_probing(cluster, surprise):

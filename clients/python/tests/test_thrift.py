@@ -26,7 +26,7 @@ def test_a_view_fails_over_with_only_what_it_has_missed(cluster, heard):
     topic = cluster.client(second).topic("t")
     for key in "abc":
         topic.set(key, "1")
-    topic.remove("c", reach=2)
+    topic.remove("c", reach=2, reach_timeout=60)
     view = cluster.client(first, second).topic("t").view()
     heard.clear()
     first.kill()

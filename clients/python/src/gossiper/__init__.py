@@ -1,7 +1,7 @@
 """A client for gossiperd. `gossiper.sync` has the same API without `async`."""
 
 from ._client import Gossiper
-from ._errors import ConflictError, GossiperError, RefusedError, UnavailableError
+from ._errors import ConflictError, GossiperError, ReachError, RefusedError, UnavailableError
 from ._hold import Hold
 from ._latest import Latest
 from ._models import BatchReceipt, Change, ImportPlan, Member, Message, Receipt, Revision
@@ -20,6 +20,7 @@ __all__ = [
     "Latest",
     "Member",
     "Message",
+    "ReachError",
     "Receipt",
     "RefusedError",
     "Revision",

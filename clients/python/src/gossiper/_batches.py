@@ -5,7 +5,6 @@ import base64
 import copy
 import json
 import re
-import uuid
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
@@ -13,7 +12,7 @@ from ._arguments import segment
 from ._errors import GossiperError, RefusedError, UnavailableError, log
 from ._models import json_of, payload_fields
 from ._nodes import Nodes, Request
-from ._writes import send_once
+from ._writes import random_key, send_once
 
 # A node's limits for one batch.
 LINES_MAX, BYTES_MAX = 10_000, 16 << 20
@@ -61,7 +60,7 @@ class _Job:
         """The writes before this index were in a request that may still take effect."""
         self._bytes_max = BYTES_MAX
         self._has_warned = False
-        self._idempotency_key = uuid.uuid4().hex
+        self._idempotency_key = random_key()
         """A node remembers it for each key, so it recognizes a write in a smaller batch, too."""
 
     @property

@@ -3,6 +3,10 @@
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ._models import BatchReceipt, Receipt
 
 log = logging.getLogger("gossiper")
 
@@ -49,6 +53,20 @@ class UnavailableError(GossiperError):
 
     idempotency_key: str | None = None
     """If a write has failed, this key makes it safe to try again."""
+
+
+class ReachError(GossiperError):
+    """A write is stored, but fewer nodes or zones than wanted have confirmed it in time."""
+
+    def __init__(self, text: str, receipt: "Receipt | BatchReceipt", idempotency_key: str) -> None:
+        super().__init__(text, receipt, idempotency_key)
+        self.receipt = receipt
+        """Names the write, the nodes that have confirmed it, and the nodes that haven't."""
+        self.idempotency_key = idempotency_key
+        """With this key, the same call waits again, instead of making a second write."""
+
+    def _describe(self) -> str:
+        return str(self.args[0])
 
 
 def warn_of(error: Exception, text: str, *arguments: object) -> None:

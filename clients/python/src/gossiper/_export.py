@@ -114,7 +114,7 @@ def _item_of(data: object, prefix: str) -> Item:
         # Without the field, the base64 in "value" would pass for text.
         raise ValueError(
             "unknown field 'flags': Consul exports its values as base64, so convert them with "
-            "jq '.[] | {key, payload_base64: .value}'"
+            """jq -c '.[] | select(.key | endswith("/") | not) | {key, payload_base64: .value}'"""
         )
     if unknown := sorted(data.keys() - PAYLOADS - IGNORED - {"key", "lifetime_ms"}):
         raise ValueError(f"unknown field {unknown[0]!r}: expected key, payload, or lifetime_ms")

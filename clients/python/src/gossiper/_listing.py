@@ -18,10 +18,14 @@ from ._status import CAUGHT_UP, UNKNOWN, Status
 PAGE_MAX = 1000
 
 
-class Page(NamedTuple):
+class Listed(NamedTuple):
     entries: list[Change]
-    status: Status
-    """How current the node was that has sent the page."""
+    state: str
+    """How current the node was. Among several pages, one that isn't current decides."""
+
+    @property
+    def is_current(self) -> bool:
+        return self.state in (CAUGHT_UP, UNKNOWN)
 
 
 class Listing:
@@ -37,29 +41,44 @@ class Listing:
                     return page.entries[0]
         return None
 
-    async def all(self, prefix: str) -> list[Change]:
-        return [entry async for page in self._pages(prefix, PAGE_MAX) for entry in page.entries]
+    async def read(self, prefix: str) -> Listed:
+        pages = [page async for page in self._pages(prefix, PAGE_MAX)]
+        stale = next((page for page in pages if not page.is_current), pages[-1])
+        return Listed([entry for page in pages for entry in page.entries], stale.state)
+
+    async def when_current(self, prefix: str) -> list[Change]:
+        """Waits up to `retry_for` until a node that has caught up lists the keys."""
+        end = _clock.now() + self._nodes.retry_for
+        for failures in itertools.count(1):
+            # One key is enough to learn the node's state.
+            async with aclosing(self._pages(prefix, 1)) as pages:
+                listed = await anext(pages)
+            if listed.is_current and (listed := await self.read(prefix)).is_current:
+                return listed.entries
+            if _clock.now() >= end:
+                break
+            await pause(failures)
+        raise UnavailableError(f"the node isn't current ({listed.state})")
 
     async def for_export(self, prefix: str) -> list[Change]:
-        """Like `all`, but only a node that has caught up can say that there are no keys.
+        """Only a node that has caught up can say that there are no keys.
 
         Another node may have missed the topic, and its empty export could replace a good backup.
         """
         end = _clock.now() + self._nodes.retry_for
         for failures in itertools.count(1):
-            pages = [page async for page in self._pages(prefix, PAGE_MAX)]
-            entries, state = [it for page in pages for it in page.entries], pages[-1].status.state
-            if entries or state in (CAUGHT_UP, UNKNOWN):
-                return entries
+            listed = await self.read(prefix)
+            if listed.entries or listed.is_current:
+                return listed.entries
             if _clock.now() >= end:
                 break
             await pause(failures)
         raise UnavailableError(
             "nothing was exported, because the node has no such keys, but it isn't current "
-            f"({state}): export at another node"
+            f"({listed.state}): export at another node"
         )
 
-    async def _pages(self, prefix: str, limit: int) -> AsyncGenerator[Page, None]:
+    async def _pages(self, prefix: str, limit: int) -> AsyncGenerator[Listed, None]:
         """A node of version 0.4 can't select by prefix, so its list begins a little earlier."""
         request = Request("GET", f"{self._path}/keys", {"limit": limit}, answer_has="keys")
         request.check = partial(_check_page, prefix)
@@ -69,7 +88,7 @@ class Listing:
             response = await self._nodes.request(request)
             page = json_of(response, "keys")
             wanted = [it for it in page["keys"] if it["key"].startswith(prefix)]
-            yield Page([change_of(self._topic, it) for it in wanted], Status.of(response))
+            yield Listed([change_of(self._topic, it) for it in wanted], Status.of(response).state)
             if not page["more"] or any(it["key"][: len(prefix)] > prefix for it in page["keys"]):
                 return
             request.query["after"] = page["next"]

@@ -108,7 +108,7 @@ class ImportPlan:
 @dataclass(frozen=True, slots=True)
 class _Reach:
     reached: bool
-    """False if fewer nodes or zones than wanted confirmed in time. The others get it later."""
+    """It is false only in the receipt of a `ReachError`."""
     at: list[str]
     """With `reach` or `zones`, the nodes that have confirmed."""
     lacking: list[str]

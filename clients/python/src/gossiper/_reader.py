@@ -26,6 +26,11 @@ TIMEOUT_MIN = 3.0
 UNHANDLED_MAX = 100_000
 # Stands for all messages beyond that limit. No message has this id.
 OVERFLOW = ""
+CHOOSE = (
+    "a reader needs auto_confirm=True or auto_confirm=False. Pass True if your loop finishes each "
+    "message before it takes the next one, which then acknowledges the previous one. Pass False if "
+    "it collects batches or hands messages to workers, and call confirm(message) after each is done"
+)
 
 
 class Reader:
@@ -36,12 +41,13 @@ class Reader:
     """
 
     def __init__(
-        self, nodes: Nodes, name: str, cursor: MessageCursor, auto_confirm: bool | None
+        self, nodes: Nodes, name: str, cursor: MessageCursor, auto_confirm: object
     ) -> None:
+        if not isinstance(auto_confirm, bool):
+            raise TypeError(CHOOSE)
         self._nodes, self._name, self._cursor = nodes, name, cursor
         self._path = f"/v1/readers/{segment(name)}"
         self._auto_confirm = auto_confirm
-        """`None` means yes, unless the application turns out to read ahead."""
         self._unhandled: OrderedDict[str, Progress] = OrderedDict()
         """The progress before each message, by id, in the order of delivery."""
         self._before_event = cursor.progress
@@ -98,20 +104,9 @@ class Reader:
             self._unhandled.pop(id, None)
 
     def on_next(self) -> None:
-        """The application asks for more, which usually means that it has handled everything."""
-        if self._auto_confirm is None or self._auto_confirm:
+        """With `auto_confirm`, an application that asks for more has handled everything."""
+        if self._auto_confirm:
             self._unhandled.clear()
-
-    def on_read_ahead(self, cause: str) -> None:
-        """Redelivery is within a reader's guarantee, and losing a message is not."""
-        if self._auto_confirm is None:
-            self._auto_confirm = False
-            log.warning(
-                "%s, so the reader %s no longer acknowledges automatically: pass "
-                "auto_confirm=False, and call confirm(message) after handling each message",
-                cause,
-                self._name,
-            )
 
     async def confirm_if_idle(self, reading: asyncio.Task[Any]) -> None:
         """Acknowledges, unless the stream has more to deliver.

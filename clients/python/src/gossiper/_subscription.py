@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Iterable
 from types import EllipsisType
-from typing import Any, Generic, Self, TypeVar
+from typing import Generic, Self, TypeVar
 
 from ._cursors import Cursor, Event
 from ._errors import GossiperError, RefusedError, log
@@ -42,8 +42,6 @@ class Subscription(Generic[T]):
         self._items: deque[T] = deque()
         self._home: Home | None = None
         self._pool: Pool | None = None
-        self._callers: set[asyncio.Task[Any] | None] = set()
-        """The tasks that are waiting for an item."""
         self._io: asyncio.Task[None] | None = None
         self._closing: asyncio.Task[None] | None = None
 
@@ -124,10 +122,6 @@ class Subscription(Generic[T]):
 
     async def _next(self) -> T | None:
         self._check_home()
-        if self._reader and any(task and not task.cancelling() for task in self._callers):
-            self._reader.on_read_ahead("several tasks or threads wait for the next message")
-        caller = asyncio.current_task()
-        self._callers.add(caller)
         try:
             while not self._closing:
                 if self._items:
@@ -138,8 +132,6 @@ class Subscription(Generic[T]):
             if self._reader:
                 self._reader.confirm_later()
             raise
-        finally:
-            self._callers.discard(caller)
 
     async def _advance(self) -> None:
         if self._reader:

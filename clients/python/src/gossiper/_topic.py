@@ -4,9 +4,7 @@ import os
 import re
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Any
-
-import httpx
+from typing import TYPE_CHECKING, TypeVar
 
 from . import _export
 from ._arguments import (
@@ -18,9 +16,10 @@ from ._arguments import (
 )
 from ._batches import Write, write_all
 from ._cache import Cache
-from ._errors import RefusedError
+from ._errors import ReachError, RefusedError
 from ._follower import Follower
 from ._hold import Hold
+from ._import import Import
 from ._latest import Latest
 from ._listing import Listing
 from ._models import (
@@ -38,11 +37,15 @@ from ._opening import Opening
 from ._retries import NOT_IMPLEMENTED
 from ._subscription import Subscription
 from ._view import View
-from ._writes import add_condition, send_once
+from ._writes import add_condition, random_key, send_once
 
 if TYPE_CHECKING:
     from ._client import Gossiper
 
+R = TypeVar("R", Receipt, BatchReceipt)
+
+# The status of a write that is stored, but has missed its `reach` or `zones`.
+ACCEPTED = 202
 # The seconds that a node may take to remove a prefix. A million keys take about a minute.
 REMOVAL_TIME_MAX = 3600
 
@@ -51,7 +54,8 @@ class Topic:
     """Messages and keys under one name.
 
     A write with `reach` waits up to `reach_timeout` seconds until that many nodes have stored it.
-    With `zones`, it waits as long until nodes in that many zones have.
+    With `zones`, it waits as long until nodes in that many zones have. If too few do, it raises
+    `ReachError`, and stays stored.
     """
 
     def __init__(self, gossiper: "Gossiper", name: str) -> None:
@@ -72,7 +76,7 @@ class Topic:
     ) -> Receipt:
         """Publishes a message. Subscribers get it once, however many attempts it takes."""
         request = self._write("POST", "messages", encode(payload), reach, zones, reach_timeout)
-        return _receipt(await send_once(self._nodes, request, idempotency_key))
+        return await self._send(Receipt, request, idempotency_key)
 
     async def publish_batch(
         self,
@@ -93,9 +97,7 @@ class Topic:
         body = b"".join(line + b"\r\n" for line in lines)
         request = self._write("POST", "batch", body, reach, zones, reach_timeout)
         request.is_batch = len(lines) > 1
-        response = await send_once(self._nodes, request, idempotency_key)
-        answer = json_of(response, "ids")
-        return BatchReceipt(ids=answer["ids"], **_reach(response, answer))
+        return await self._send(BatchReceipt, request, idempotency_key)
 
     async def set(
         self,
@@ -127,7 +129,7 @@ class Topic:
         elif lifetime is not None:
             request.query["lifetime"] = duration("lifetime", lifetime)
         add_condition(request, condition(if_match, if_absent))
-        return _receipt(await send_once(self._nodes, request, idempotency_key, retry))
+        return await self._send(Receipt, request, idempotency_key, retry)
 
     async def remove(
         self,
@@ -143,7 +145,7 @@ class Topic:
         """Removes a key, whether or not it has a value, or only the value `if_match` names."""
         request = self._write("DELETE", f"keys/{segment(key)}", None, reach, zones, reach_timeout)
         add_condition(request, condition(if_match, False))
-        return _receipt(await send_once(self._nodes, request, idempotency_key, retry))
+        return await self._send(Receipt, request, idempotency_key, retry)
 
     async def remove_prefix(self, prefix: str) -> int:
         """Removes the keys that begin with `prefix`, and returns how many the node had."""
@@ -187,7 +189,7 @@ class Topic:
 
     async def entries(self, *, prefix: str = "") -> list[Change]:
         """Returns the keys that begin with `prefix`, with their values, sorted by key."""
-        return await self._listing.all(prefix_of(prefix))
+        return (await self._listing.read(prefix_of(prefix))).entries
 
     async def revisions(self, key: str, *, limit: int | None = None) -> list[Revision]:
         """Returns the history of a key, newest first."""
@@ -250,18 +252,11 @@ class Topic:
 
         With `prune`, it also removes the other keys that begin with `prefix`. With `dry_run`, it
         only returns what it would do. It writes in batches, and isn't atomic: after an error, run
-        it again.
+        it again. At a node that isn't current, it writes the keys that differ, and then needs a
+        current node to confirm the others, or raises `UnavailableError` after `retry_for`.
         """
-        items = _export.parse(content, prefix_of(prefix))
-        plan = _export.plan(items, await self.entries(prefix=prefix), prune)
-        if dry_run:
-            return plan
-        unchanged = frozenset(plan.unchanged)
-        writes = [Write(*it) for it in items if it.key not in unchanged]
-        writes += map(Write, plan.removed)
-        rerun = "it is safe to run the import again, which makes the rest"
-        await write_all(self._nodes, self._path, writes, rerun)
-        return plan
+        job = Import(self._nodes, self._path, self._listing, content, prefix_of(prefix))
+        return await job.run(prune, dry_run)
 
     def view(
         self,
@@ -293,8 +288,8 @@ class Topic:
         """Follows the topic since "now" (the default), "start", or a message's position.
 
         A reader is a durable consumer: it resumes after its last acknowledged message, and a new
-        one begins at "start" by default. Asking for the next message acknowledges the previous one.
-        With `auto_confirm=False`, only `Subscription.confirm` does.
+        one begins at "start" by default. It needs `auto_confirm`. With `True`, asking for the next
+        message acknowledges the previous one. With `False`, only `Subscription.confirm` does.
         """
         return self._gossiper.messages(
             self._pattern, since=since, reader=reader, auto_confirm=auto_confirm
@@ -344,12 +339,22 @@ class Topic:
             request.wait = wait
         return request
 
-
-def _receipt(response: httpx.Response) -> Receipt:
-    answer = json_of(response, "id")
-    return Receipt(id=answer["id"], **_reach(response, answer))
-
-
-def _reach(response: httpx.Response, answer: dict[str, Any]) -> dict[str, Any]:
-    lists = {name: answer.get(name, []) for name in ["at", "lacking", "zones"]}
-    return {"reached": response.status_code != 202, **lists}
+    async def _send(
+        self, kind: type[R], request: Request, key: str | None, retry: bool = True
+    ) -> R:
+        """Makes a write, and returns its receipt if the write has reached enough nodes."""
+        key = random_key() if key is None else key
+        response = await send_once(self._nodes, request, key, retry)
+        field = "id" if kind is Receipt else "ids"
+        answer, reached = json_of(response, field), response.status_code != ACCEPTED
+        at, lacking, zones = (answer.get(name, []) for name in ("at", "lacking", "zones"))
+        receipt = kind(reached, at, lacking, answer[field], zones=zones)
+        if reached:
+            return receipt
+        wanted = [f"{it}={request.query[it]}" for it in ("reach", "zones") if it in request.query]
+        raise ReachError(
+            f"the write is stored at {', '.join(at) or 'its node'}, and isn't undone, "
+            f"but it hasn't met {' and '.join(wanted)} within {request.wait:g} s",
+            receipt,
+            key,
+        )

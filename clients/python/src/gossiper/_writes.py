@@ -1,6 +1,6 @@
 """The parts that all writes share: conditions and idempotency keys."""
 
-import uuid
+import secrets
 
 import httpx
 
@@ -17,15 +17,18 @@ def add_condition(request: Request, headers: dict[bytes, bytes]) -> None:
         request.query["conditional"] = "true"
 
 
+def random_key() -> str:
+    return secrets.token_hex(16)
+
+
 async def send_once(
     nodes: Nodes,
     request: Request,
-    key: str | None,
+    key: str,
     retry: bool = True,
     retry_for: float | None = None,
 ) -> httpx.Response:
     """Sends a write with an idempotency key, so that all attempts count as one."""
-    key = uuid.uuid4().hex if key is None else key
     request.headers[b"Idempotency-Key"] = header("an idempotency key", key)
     try:
         return await nodes.request(request, retry=retry, retry_for=retry_for)

@@ -3,7 +3,6 @@
 import asyncio
 import os
 import ssl
-import sys
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from functools import update_wrapper
 from types import EllipsisType
@@ -18,11 +17,6 @@ __all__ = ["Gossiper", "Hold", "Latest", "Subscription", "Topic", "View"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
-
-# Their `map` functions take items faster than their workers handle them.
-_WORKER_POOLS = ("concurrent.futures.", "multiprocessing.pool", "gevent.pool")
-# There, these functions only make a call for the application, as in `to_thread(next, iterator)`.
-_WORKERS = ("run", "worker", "apply")
 
 
 class Subscription(Generic[T]):
@@ -47,12 +41,6 @@ class Subscription(Generic[T]):
         self.close()
 
     def __iter__(self) -> Iterator[T]:
-        caller = sys._getframe().f_back
-        module = caller.f_globals.get("__name__", "") if caller else ""
-        function = caller.f_code.co_name if caller else ""
-        del caller
-        if self._inner._reader and module.startswith(_WORKER_POOLS) and function not in _WORKERS:
-            self._inner._reader.on_read_ahead("a pool of workers reads ahead")
         try:
             while (item := next(self, None)) is not None:
                 yield item
