@@ -21,6 +21,8 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
+use gossiper_member::node::past::JOINING;
+
 use self::partial::Partial;
 use self::staging::Staging;
 pub(crate) use self::staging::remove_abandoned;
@@ -51,7 +53,8 @@ const ATTEMPTS: usize = 100;
 /// # Errors
 ///
 /// If the target exists or its volume is full, if another backup of the folder is running, if the folder is from an
-/// earlier release, or if this user may not read the folder.
+/// earlier release, or if this user may not read the folder. The backup also fails if the node has never had a cluster's
+/// data, so that a job doesn't replace its good backups with an empty one.
 pub fn backup(folder: impl AsRef<Path>, target: impl AsRef<Path>) -> io::Result<()> {
     link_or_copy(folder.as_ref(), target.as_ref()).map(drop)
 }
@@ -238,7 +241,14 @@ impl Links {
 
     fn attempt(log: &Path, folder: PathBuf) -> io::Result<Self> {
         folder::create_part(&folder)?;
-        let (segments, end) = disk::Folder::new(log)?.files_in_use()?;
+        let log = disk::Folder::new(log)?;
+        if log.has_note(JOINING)? {
+            return Err(io::Error::other(
+                "the node has never had a cluster's data, so no backup was made: back up another node, or check \
+                 this node's seeds with `gossiperd members`; a node without seeds has data from its first write on",
+            ));
+        }
+        let (segments, end) = log.files_in_use()?;
         let mut names = Vec::new();
         for segment in segments {
             let name = segment.file_name().unwrap_or_default();

@@ -227,6 +227,12 @@ impl Edit {
         };
         if condition.is_some() {
             topic.gossiper.wait_for_values().await?;
+            // A key that this node lacks may have a value, and `if_absent` would overwrite that value.
+            if let Err(error) = topic.gossiper.require_all_keys()
+                && topic.gossiper.0.log.value(&topic.name, key, std::time::Instant::now()).is_none()
+            {
+                return Err(error.into());
+            }
         }
         let receipt = topic.enqueue_if(&payload, meaning.clone(), condition).await?;
         Ok(Enqueued { topic, meaning, has_request: request.is_some(), receipt })

@@ -260,8 +260,8 @@ impl Gossiper {
             move || Reading::new(log.clone(), selection.clone(), begin.0.clone(), names.clone());
         let reading = start();
         let mut delayed = None;
-        if members.is_some() || follows_keys && !self.0.board.has_values() {
-            let values = self.0.board.values();
+        if members.is_some() || follows_keys && self.require_all_keys().is_err() {
+            let values = self.0.board.all_keys();
             delayed = Some(Box::pin(async move {
                 if let Some(members) = members {
                     members.await;

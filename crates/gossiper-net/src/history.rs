@@ -76,10 +76,13 @@ impl Topic {
         key: &str,
         after: Option<HistoryPosition>,
     ) -> impl Iterator<Item = io::Result<Change>> + use<> {
-        self.block_for_values();
+        let mut refusal = self.block_for_all_keys().err();
         let (topic, key) = (self.clone(), key.to_owned());
         let (mut below, mut next) = (after.map(|after| after.0), VecDeque::new());
         iter::from_fn(move || {
+            if let Some(refusal) = refusal.take() {
+                return Some(Err(refusal.into()));
+            }
             loop {
                 if next.is_empty() {
                     next = topic

@@ -115,7 +115,7 @@
 //! ## 2. Become ready
 //!
 //! A new node has no values yet, and it can't tell whether its peers are down or have another
-//! secret. So a key that looks absent may exist. **Report the service as ready only when its node has
+//! secret. So it can't read the setting. **Report the service as ready only when its node has
 //! been current and has caught up.** Wait for that in a task of its own, so that the service starts and
 //! answers its probes meanwhile:
 //!
@@ -139,8 +139,8 @@
 //! keeps answering with the values that it has.
 //!
 //! [`Gossiper::wait_for_values`] and [`Gossiper::catch_up`] are no tests of readiness by themselves,
-//! because both also return when no peer has answered. With a wrong secret, `get` would then report
-//! an existing key as absent. While a replica isn't ready, [`Gossiper::silent_seeds`] lists the seeds
+//! because both also return when no peer has answered. With a wrong secret, `get` then fails
+//! with [`NeverCurrent`]. While a replica isn't ready, [`Gossiper::silent_seeds`] lists the seeds
 //! that it waits for, and the node's [log](#limits-and-errors) gives the reason.
 //!
 //! ## 3. Invalidate the cache
@@ -396,7 +396,7 @@
 //! A partitioned node keeps answering with the values that it has. [`Gossiper::status`] tells you
 //! whether the node is caught up, catching up, or isolated. A node that joins for the first time
 //! has no values yet, so [wait until it has been current](#2-become-ready). Before that, `get` blocks its
-//! thread for up to 30 seconds, and may then report a key as absent. On a single-threaded runtime, it does so at once.
+//! thread for up to 30 seconds, and then fails with [`NeverCurrent`]. On a single-threaded runtime, it fails at once.
 //!
 //! [`Topic::set_for`] gives a value a TTL. [`Topic::hold`] also renews the TTL in the background,
 //! so the key disappears when your program dies, like a key with a lease in etcd. You can also
@@ -620,7 +620,7 @@ pub use reader::{Reader, ReaderError, ReaderStatus};
 #[doc(hidden)]
 pub use seeds::{MEMBER_ADVICE, SEED_ADVICE};
 pub use stats::Stats;
-pub use status::{Status, Statuses};
+pub use status::{NeverCurrent, Status, Statuses};
 pub use subscription::{
     Event, Message, MessageId, ParseError, Position, Since, SubscribeError, Subscription,
 };

@@ -146,7 +146,7 @@ impl Reader {
 
     /// Acknowledgements are values of keys. A node that knows that it lacks values would resume too early.
     async fn wait_for_acknowledgements(&self) -> Result<(), PublishError> {
-        self.gossiper.wait_for_values().await?;
+        self.gossiper.wait_for_all_keys().await?;
         if self.gossiper.status().state == Currency::CatchingUp {
             let mut statuses = self.gossiper.statuses();
             let caught_up = async {
@@ -242,7 +242,10 @@ impl Reader {
         // A restored node that hasn't heard of its seeds would overwrite the acknowledgements that they have.
         self.gossiper.0.board.joins_heard().await;
         let _turn = self.turn().await;
-        let reader = self.load()?.ok_or(ReaderError::Unknown)?;
+        let Some(reader) = self.load()? else {
+            self.gossiper.require_all_keys().map_err(PublishError::from)?;
+            return Err(ReaderError::Unknown);
+        };
         let links = &self.gossiper.0.links;
         let me = links.with_members(|members| members.me().number);
         let is_member = |node| links.with_members(|members| members.contains(node));

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
-use std::{fmt, panic};
+use std::{fmt, io, panic};
 
 use futures_core::Stream;
 use gossiper_member::cluster::links::IDLE_TIMEOUT;
@@ -16,7 +16,7 @@ use tokio::task;
 use tokio::time::timeout_at;
 
 use crate::waiting::Waiting;
-use crate::{Closed, Gossiper};
+use crate::{Closed, Gossiper, PublishError};
 
 /// A thread stops waiting for values if the node hasn't run for this long. It may be in the node's way.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
@@ -42,6 +42,30 @@ pub struct Status {
     pub has_been_current: bool,
 }
 
+/// The node has never had its cluster's values, so it can't tell that a key has no value, or list keys. Reads return this
+/// inside an [`io::Error`]; see [`NeverCurrent::of`]. [`Gossiper::silent_seeds`] lists the seeds that the node waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error(
+    "this node has never had its cluster's data, so it can't tell which keys have a value: use another node, or check \
+     that this node reaches its seeds, and has their secret"
+)]
+#[non_exhaustive]
+pub struct NeverCurrent;
+
+impl NeverCurrent {
+    /// Finds this in the error of a read, such as [`Topic::get`](crate::Topic::get).
+    #[must_use]
+    pub fn of(error: &io::Error) -> Option<&Self> {
+        error.get_ref()?.downcast_ref()
+    }
+}
+
+impl From<NeverCurrent> for io::Error {
+    fn from(error: NeverCurrent) -> Self {
+        Self::new(io::ErrorKind::NotConnected, error)
+    }
+}
+
 /// The node's last word.
 #[derive(Clone, Copy, Debug)]
 struct Report {
@@ -54,7 +78,7 @@ struct Report {
 
 impl Report {
     fn status(&self) -> Status {
-        let node::Status { currency, members_up, members, has_values, is_new, is_proven } =
+        let node::Status { currency, members_up, members, has_values, is_new, is_proven, .. } =
             self.status.after(self.at.elapsed());
         if !is_proven && self.unheard_joins > 0 {
             return Status {
@@ -67,6 +91,12 @@ impl Report {
         }
         let state = if self.is_closed { Currency::Isolated } else { currency };
         Status { state, members_up, members, has_values, has_been_current: is_proven }
+    }
+
+    /// Whether the node may say that a key has no value.
+    fn knows_all_keys(&self) -> bool {
+        let node::Status { has_values, is_witness, is_proven, .. } = self.status;
+        has_values && is_witness && (is_proven || self.unheard_joins == 0)
     }
 }
 
@@ -160,12 +190,24 @@ impl Board {
         self.report.borrow().status().has_values
     }
 
-    /// Ends when the node has the values, or has shut down without them.
-    pub(crate) fn values(&self) -> impl Future<Output = Result<(), Closed>> + use<> {
+    /// Fails unless the node may say that a key has no value. Ask before the read, because values can arrive in between.
+    pub(crate) fn require_all_keys(&self) -> Result<(), NeverCurrent> {
+        self.report.borrow().knows_all_keys().then_some(()).ok_or(NeverCurrent)
+    }
+
+    /// Ends when the node may say that a key has no value, however long that takes, or has shut down before.
+    pub(crate) fn all_keys(&self) -> impl Future<Output = Result<(), Closed>> + use<> {
+        self.until(Report::knows_all_keys)
+    }
+
+    fn until(
+        &self,
+        is_true: fn(&Report) -> bool,
+    ) -> impl Future<Output = Result<(), Closed>> + use<> {
         let mut reports = self.report.subscribe();
         async move {
-            let report = reports.wait_for(|it| it.is_closed || it.status().has_values).await;
-            if report.is_ok_and(|it| it.status().has_values) { Ok(()) } else { Err(Closed) }
+            let report = reports.wait_for(|it| it.is_closed || is_true(it)).await;
+            if report.is_ok_and(|it| is_true(&it)) { Ok(()) } else { Err(Closed) }
         }
     }
 
@@ -287,15 +329,28 @@ impl Gossiper {
     /// too, and a node that restarts may still have old values. To learn whether the node has its cluster's values,
     /// wait for [`Status::has_been_current`], and then [catch up](Self::catch_up).
     ///
-    /// Until then, [`Topic::get`](crate::Topic::get) and the other reads of keys block their thread. On a
-    /// runtime with a single thread, blocking would stop the node, so reads answer from the node's
-    /// incomplete data instead. On such a runtime, await this method before the first read. Do so in a
+    /// During the wait, [`Topic::get`](crate::Topic::get) and the other reads of keys block their thread. If the wait ends
+    /// without the cluster's values, reads of absent keys and lists of keys fail with [`NeverCurrent`]. On a
+    /// runtime with a single thread, blocking would stop the node, so those reads fail at once
+    /// instead. On such a runtime, await this method before the first read. Do so in a
     /// `LocalSet`, too, where a read that has to wait first causes and catches a panic in Tokio.
     ///
     /// # Errors
     ///
     /// If the node shuts down before.
     pub async fn wait_for_values(&self) -> Result<(), Closed> {
-        self.0.board.values().await
+        self.0.board.until(|report| report.status().has_values).await
+    }
+
+    /// Fails unless the node may say that a key has no value. It doesn't wait.
+    #[doc(hidden)]
+    pub fn require_all_keys(&self) -> Result<(), NeverCurrent> {
+        self.0.board.require_all_keys()
+    }
+
+    /// Waits for the values, for a write that depends on which keys exist.
+    pub(crate) async fn wait_for_all_keys(&self) -> Result<(), PublishError> {
+        self.wait_for_values().await?;
+        Ok(self.require_all_keys()?)
     }
 }

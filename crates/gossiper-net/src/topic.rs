@@ -120,6 +120,9 @@ pub enum PublishError {
         /// How many bytes the index may take.
         room: u64,
     },
+    /// The write depends on which keys exist, as [`Edit::if_absent`](crate::Edit::if_absent) does, so nothing was written.
+    #[error(transparent)]
+    NeverCurrent(#[from] crate::NeverCurrent),
 }
 
 impl Topic {
@@ -141,7 +144,7 @@ impl Topic {
     #[doc(hidden)]
     #[must_use]
     pub fn value_at_once(&self, key: &str) -> Option<Option<(MessageId, Bytes)>> {
-        let log = self.gossiper.0.board.has_values().then_some(&self.gossiper.0.log)?;
+        let log = self.gossiper.require_all_keys().ok().map(|()| &self.gossiper.0.log)?;
         let Some((_, found)) = log.value(&self.name, key, std::time::Instant::now()) else {
             return Some(None);
         };

@@ -9,11 +9,11 @@ use gossiper_member::format::meaning::Draft;
 use gossiper_member::model::selection::{INTERNAL, Selection};
 use gossiper_member::store::is_damage;
 
-use crate::Gossiper;
 use crate::follow::{Begin, Follower};
 use crate::storage::now;
 use crate::subscription::{Message, MessageId};
 use crate::topic::{PublishError, Sent, Topic, check_key};
+use crate::{Gossiper, NeverCurrent};
 
 /// How many changes of one removal may wait for the disk. Other publishers wait behind them.
 const CHANGES_AT_ONCE: usize = 256;
@@ -162,7 +162,7 @@ impl Topic {
     /// Like [`set`](Self::set), and if the prefix is empty. Some keys may be removed by then.
     pub async fn remove_prefix(&self, prefix: &str) -> Result<usize, PublishError> {
         let prefix = check_key(prefix)?;
-        self.gossiper.wait_for_values().await?;
+        self.gossiper.wait_for_all_keys().await?;
         // Another client could add keys faster than this removes them.
         let most = self.gossiper.0.log.key_count(&self.name);
         let mut tombstones =
@@ -188,7 +188,7 @@ impl Topic {
     ///
     /// Like [`set`](Self::set).
     pub async fn clear(&self) -> Result<bool, PublishError> {
-        self.gossiper.wait_for_values().await?;
+        self.gossiper.wait_for_all_keys().await?;
         let (log, time) = (&self.gossiper.0.log, now().wall());
         self.change_all(&log.removals_ahead(&self.name, time)).await?;
         let parts = log.clearing(&self.name, time);
@@ -230,7 +230,8 @@ impl Topic {
     ///
     /// # Errors
     ///
-    /// If the disk fails, or the value is [damaged](Damaged). Such a key never looks absent or older.
+    /// If the disk fails, or the value is [damaged](Damaged). Such a key never looks absent or older. A node that
+    /// has [never had its cluster's values](NeverCurrent) fails for each key that it lacks.
     pub fn get(&self, key: &str) -> io::Result<Option<Bytes>> {
         Ok(self.entry(key)?.map(|message| message.payload))
     }
@@ -248,16 +249,22 @@ impl Topic {
             if own.is_some() {
                 return Ok(own);
             }
-            self.block_for_values();
         }
-        self.stored_entry(key)
+        let is_complete = self.block_for_all_keys();
+        match self.stored_entry(key)? {
+            None => Ok(is_complete.map(|()| None)?),
+            entry => Ok(entry),
+        }
     }
 
-    /// Readers have a wait of their own, and metrics must list them at any time.
-    pub(crate) fn block_for_values(&self) {
-        if !self.name.starts_with(INTERNAL) {
-            self.gossiper.0.board.block_for_values();
+    /// Waits for the values, and fails unless the node may then say that a key has none. Internal topics are exempt, because
+    /// readers have a wait of their own, and metrics must list them at any time.
+    pub(crate) fn block_for_all_keys(&self) -> Result<(), NeverCurrent> {
+        if self.name.starts_with(INTERNAL) || self.gossiper.require_all_keys().is_ok() {
+            return Ok(());
         }
+        self.gossiper.0.board.block_for_values();
+        self.gossiper.require_all_keys()
     }
 
     fn stored_entry(&self, key: &str) -> io::Result<Option<Message>> {
@@ -279,7 +286,7 @@ impl Topic {
 
     /// The [entries](Self::entry) of all keys that sort after the given key, in order. Pass `""` to get all
     /// entries. A [damaged](Damaged) key yields an error, and the iterator then continues with the next
-    /// key.
+    /// key. At a node that has [never had its cluster's values](NeverCurrent), the first item is that error.
     pub fn entries(&self, after: &str) -> impl Iterator<Item = io::Result<Message>> + use<> {
         self.entries_with_prefix("", after)
     }
@@ -290,9 +297,9 @@ impl Topic {
         prefix: &str,
         after: &str,
     ) -> impl Iterator<Item = io::Result<Message>> + use<> {
-        self.block_for_values();
-        let topic = self.clone();
-        self.keys(prefix, after).filter_map(move |key| topic.entry(&key).transpose())
+        let (refusal, topic) = (self.block_for_all_keys().err(), self.clone());
+        let entries = self.keys(prefix, after).filter_map(move |key| topic.entry(&key).transpose());
+        refusal.map(|it| Err(it.into())).into_iter().chain(entries)
     }
 
     /// The keys with a value that begin with a prefix, after a key.
@@ -328,7 +335,8 @@ impl Topic {
             .collect()
     }
 
-    /// Yields the newest value of each key, then [`Live`](crate::Update::Live), and then the changes.
+    /// Yields the newest value of each key, then [`Live`](crate::Update::Live), and then the changes. At a node that
+    /// has [never had its cluster's values](NeverCurrent), it yields nothing until the node has them.
     #[must_use]
     pub fn latest(&self) -> Follower {
         self.follow(Begin::LATEST)

@@ -27,7 +27,7 @@ const LEFT: &str = "left";
 
 pub(crate) struct Lifecycle {
     pub(crate) data: Option<PathBuf>,
-    /// The node has tried to catch up. It only tries once, so a partition never makes it unready.
+    /// The node has tried to catch up. It only tries once, so a partition never makes a node unready that has been current.
     pub(crate) tried: SetOnce<()>,
     pub(crate) left: SetOnce<()>,
     /// Each request to leave holds a clone.
@@ -84,7 +84,11 @@ impl Lifecycle {
         while gossiper.storage_error().is_some() {
             sleep(POLL).await;
         }
-        tracing::info!("ready, and {state}");
+        match gossiper.require_all_keys() {
+            Ok(()) => tracing::info!("ready, and {state}"),
+            Err(error) => tracing::warn!("started, but /readyz fails, because {error}"),
+        }
+        // Without this, the setup of a cluster's first machine would wait for the other machines.
         service::notify("READY=1");
     }
 

@@ -27,9 +27,9 @@ pub(crate) const SPARSE: &str = "sparse";
 /// The note with the latest [format](crate::format::record::FORMAT) of the cluster's messages.
 pub(crate) const REQUIRED: &str = "format";
 
-/// The note that says that the node isn't [proven](super::Status::is_proven) yet. Its number is [`NEW`] or [`SERVING`].
+/// The note that says that the node isn't [proven](super::Status::is_proven) yet. Its number is `NEW` or `SERVING`.
 /// Version 0.7 and earlier take both for `NEW`.
-pub(crate) const JOINING: &str = "joining";
+pub const JOINING: &str = "joining";
 /// The node [is new](super::Status::is_new).
 const NEW: u64 = 1;
 /// The node has stopped making reads wait.

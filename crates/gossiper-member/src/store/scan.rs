@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::entry::{
     ENTRY_HEADER, FILE_HEADER, FileHeader, INDEX_HEADER, Shape, TRAILER, checksum, trailer,
 };
-use super::{Location, Read, is_note};
+use super::{Location, NOTE, Read, is_note};
 
 /// Whether a file has entries. Others are spare.
 pub fn is_in_use(disk: &dyn Read, file: u32, len: u32) -> io::Result<bool> {
@@ -18,6 +18,19 @@ pub fn is_in_use(disk: &dyn Read, file: u32, len: u32) -> io::Result<bool> {
 pub fn end_of(disk: &dyn Read, file: u32, len: u32) -> io::Result<u32> {
     let header = FileHeader::read(disk, file)?.ok_or(io::ErrorKind::InvalidData)?;
     Ok(Scan { disk, header, len, promised: None, take: &mut |_, _, _| () }.run()?.end)
+}
+
+/// Whether a note is set at the end of a file that is in use. Each file begins with all notes.
+pub fn has_note(disk: &dyn Read, file: u32, len: u32, name: &str) -> io::Result<bool> {
+    let header = FileHeader::read(disk, file)?.ok_or(io::ErrorKind::InvalidData)?;
+    let mut is_set = false;
+    let take = &mut |location: Location, shape: Shape, head: &[u8]| {
+        if shape.kind == NOTE && head == name.as_bytes() {
+            is_set = location.content_len() as usize > head.len();
+        }
+    };
+    Scan { disk, header, len, promised: None, take }.run()?;
+    Ok(is_set)
 }
 
 /// The entries of a file, as far as they are whole.

@@ -152,7 +152,7 @@ pub(super) async fn ready(
     match gossiper.storage_error() {
         Some(error) => Err(unavailable(format!("the node can't store messages: {error}"))),
         None if lifecycle.is_leaving() => Err(unavailable("the node is leaving its cluster")),
-        None if has_tried => Ok("ready\n"),
+        None if has_tried => gossiper.require_all_keys().map(|()| "ready\n").map_err(unavailable),
         None => Err(unavailable("the node is catching up")),
     }
 }

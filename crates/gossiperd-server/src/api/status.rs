@@ -27,8 +27,8 @@ pub(super) async fn describe(
     request: Request,
     next: Next,
 ) -> Response {
-    if needs_values(&request)
-        && let Err(refusal) = wait_for_values(&gossiper).await
+    if let Some(need) = Need::of(&request)
+        && let Err(refusal) = need.wait(&gossiper).await
     {
         return (Report::of(&gossiper).headers(), refusal).into_response();
     }
@@ -43,28 +43,47 @@ pub(super) async fn describe(
     response
 }
 
-/// Whether the answer depends on which keys have a value. Streams wait by themselves, after their headers.
-fn needs_values(request: &Request) -> bool {
-    let Some(path) = request.uri().path().strip_prefix("/v1/topics") else { return false };
-    let mut parts = path.split('/').skip(2);
-    let (collection, has_key) = (parts.next(), parts.next().is_some());
-    let headers = request.headers();
-    match collection {
-        None => path.is_empty() || request.method() == Method::DELETE,
-        Some("keys") if has_key && !request.method().is_safe() => {
-            headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH)
-        }
-        Some(collection) => matches!(collection, "keys" | "history" | "rollout" | "revisions"),
-    }
+/// How an answer depends on which keys have a value. Streams wait by themselves, after their headers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    /// The request names its keys, and a node that has never been current can serve those that it has.
+    SomeKeys,
+    /// The answer is a list, which such a node can't complete.
+    AllKeys,
 }
 
-async fn wait_for_values(gossiper: &Gossiper) -> Result<(), Refusal> {
-    let waited = timeout(VALUES_WAIT, gossiper.wait_for_values()).await.map_err(|_| {
-        unavailable(
-            "this node is new, and lacks the cluster's values: try again, or ask another node",
-        )
-    });
-    waited?.map_err(unavailable)
+impl Need {
+    fn of(request: &Request) -> Option<Self> {
+        let (path, is_read) = (request.uri().path(), request.method().is_safe());
+        if path == "/v1/readers" {
+            return Some(Self::AllKeys);
+        }
+        let path = path.strip_prefix("/v1/topics")?;
+        let mut parts = path.split('/').skip(2);
+        let (collection, has_key) = (parts.next(), parts.next().is_some());
+        let headers = request.headers();
+        let has_condition = headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH);
+        match collection {
+            None if path.is_empty() || request.method() == Method::DELETE => Some(Self::AllKeys),
+            Some("keys") if has_key => (is_read || has_condition).then_some(Self::SomeKeys),
+            Some("keys") if !is_read => Some(Self::SomeKeys),
+            Some("keys" | "history" | "rollout" | "revisions") => Some(Self::AllKeys),
+            _ => None,
+        }
+    }
+
+    async fn wait(self, gossiper: &Gossiper) -> Result<(), Refusal> {
+        let waited = timeout(VALUES_WAIT, gossiper.wait_for_values()).await.map_err(|_| {
+            unavailable(
+                "this node is new, and lacks the cluster's values: try again, or ask another node",
+            )
+        });
+        waited?.map_err(unavailable)?;
+        match self {
+            Self::SomeKeys => Ok(()),
+            Self::AllKeys => gossiper.require_all_keys().map_err(unavailable),
+        }
+    }
 }
 
 /// The content of a `status` event.

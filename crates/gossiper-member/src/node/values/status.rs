@@ -18,7 +18,7 @@ use crate::node::past::{JOINING, LAST_MEMBER, Past, SERVING};
 
 /// A node ticks once a second. If it hasn't run for this long, it was frozen and may have missed changes.
 pub(in crate::node) const STALL: Duration = Duration::from_secs(3);
-/// How long reads wait at a new node that finds no witness, and can't found a cluster. Then the node serves as isolated.
+/// How long reads wait at a new node that finds no witness, and can't found a cluster. Then reads of absent keys fail.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long after its first connection a node waits for the other members. Those that are up dial it at once.
 const OTHERS_CONNECT_IN: Duration = Duration::from_millis(500);
@@ -44,8 +44,10 @@ pub struct Status {
     pub members_up: usize,
     /// How many members there are, including this node.
     pub members: usize,
-    /// Whether the node may answer reads of keys. Without this, a missing key means nothing.
+    /// Whether reads of keys have stopped waiting for values.
     pub has_values: bool,
+    /// Whether the node has been current, in its cluster or on its own. Without this, a missing key means nothing.
+    pub is_witness: bool,
     /// Whether the node is neither proven, nor has stopped waiting for that. Only such a node can
     /// lose `has_values`: when it gets an address to join, or a member finds it.
     pub is_new: bool,
@@ -155,6 +157,7 @@ impl Standing {
             members_up: self.headcount.members_up,
             members: self.headcount.members,
             has_values: self.has_values,
+            is_witness: self.phase.is_witness(),
             is_new: self.phase.reads() == Reads::Wait,
             is_proven: self.is_proven(),
         }
