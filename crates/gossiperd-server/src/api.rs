@@ -1,5 +1,6 @@
 //! The routes of the HTTP API. `api/openapi.json` describes them, and a test compares the two.
 
+mod abandoned;
 mod batch;
 mod changes;
 mod cluster;

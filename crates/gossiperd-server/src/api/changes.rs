@@ -1,4 +1,4 @@
-//! Changes several keys in one request, which the node finishes even if its client leaves.
+//! Changes several keys in one request, which the node finishes once it has begun to store, even if its client leaves.
 //!
 //! This is no transaction. The log gets ordinary writes, so readers can see some of them before the others, and a
 //! crash or a full disk can keep a part.
@@ -16,9 +16,10 @@ use gossiper_net::{Enqueued, Gossiper, MessageId, PublishError, Topic};
 use gossiperd_api::changes::{BATCH_LINES_MAX, KeyChange, StoredChange, failed_after};
 use gossiperd_api::request::{Changing, Publishing};
 use gossiperd_api::{Code, PAYLOAD_MAX};
-use tokio::sync::{RwLock, RwLockWriteGuard};
+use tokio::sync::{RwLock, RwLockWriteGuard, oneshot};
 use tokio::time::timeout;
 
+use super::abandoned::{self, require_client};
 use super::batch::{Answer, answer, reserve};
 use super::blocking;
 use super::extract::{Changed, IdempotencyKey, Metered, Params, Topics};
@@ -74,12 +75,20 @@ pub(super) async fn write(
     let bytes = lines(&body).take(BATCH_LINES_MAX).map(|it| it.len() + WRITE_BYTES).sum();
     let (node, reserved) = (gossiper.clone(), exchange.clone());
     // The server drops a handler whose client has left, but not this task.
+    let (handler, _while_handled) = oneshot::channel::<()>();
     let task = tokio::spawn(async move {
         reserve(&node, &reserved, &body, wait, GROUP_BYTES.min(bytes)).await?;
         let reader = topic.clone();
         let mut lines = blocking(move || check(&reader, &body)).await??;
         if wait.is_some() {
             reserved.try_grow(lines.iter().map(|line| memory_of(&line.key)).sum())?;
+        }
+        if request.is_some() {
+            require_client(&node, &reserved).await?;
+            // With HTTP/2, a client can abandon a request, and keep its connection.
+            if handler.is_closed() {
+                return Err(abandoned::refusal(&reserved));
+            }
         }
         let _writing = in_flight
             .0

@@ -34,6 +34,7 @@ pub(super) struct Express {
 
 /// A request that has passed all checks, and whose body may still be on its way.
 struct Admitted {
+    gossiper: Gossiper,
     caller: Caller,
     topic: Topic,
     write: Write,
@@ -96,6 +97,7 @@ impl Express {
             topic = topic.by(author.clone());
         }
         Some(Admitted {
+            gossiper: self.gossiper.clone(),
             caller,
             topic,
             write,
@@ -119,7 +121,7 @@ impl Admitted {
         request: Request,
         exchange: Arc<Exchange>,
     ) -> impl Future<Output = Result<Response, Refusal>> {
-        let Self { caller, topic, write, idempotency_key, report, .. } = self;
+        let Self { gossiper, caller, topic, write, idempotency_key, report, .. } = self;
         let (parts, body) = request.into_parts();
         // The response reuses the memory of the request's headers.
         let (mut headers, mut changed) = (parts.headers, caller.revocation());
@@ -136,8 +138,11 @@ impl Admitted {
                         Write::Publish => publish_to(&topic, idempotency_key, payload).await,
                         Write::Set { key } => {
                             // A publish shouldn't pay for the size of this future.
-                            let set = Box::pin(once(topic.edit(key), idempotency_key).set(payload));
-                            Ok(set.await?.id())
+                            Box::pin(async {
+                                let edit = once(topic.edit(key), idempotency_key, &gossiper, &exchange);
+                                Ok(edit.await?.set(payload).await?.id())
+                            })
+                            .await
                         }
                     }
                 } => Ok(sent),

@@ -15,6 +15,7 @@ use gossiperd_api::{Code, DamagedKey, KeyEntry, PAYLOAD_MAX};
 use serde::Deserialize;
 use tokio::time::sleep;
 
+use super::abandoned::require_client;
 use super::building;
 use super::conditions::{instead_of_value, restrict, tagged, unmet};
 use super::extract::{IdempotencyKey, Metered, Nothing, One, Params, Segments, Topics, duration};
@@ -22,6 +23,7 @@ use super::json::{PAGE_MEMORY, Page};
 use super::publish::answer;
 use super::reach::Wait;
 use super::search::Search;
+use crate::connections::Exchange;
 use crate::refusal::{Refusal, bad, not_found};
 use crate::upload::Payload;
 
@@ -35,17 +37,20 @@ pub(super) struct Key {
     key: String,
 }
 
+#[expect(clippy::too_many_arguments, reason = "they are axum's extractors")]
 pub(super) async fn set(
     State(gossiper): State<Gossiper>,
     Topics(One { topic, .. }): Topics<One>,
     Segments(Key { key }): Segments<Key>,
     Params(Editing { lifetime, reach, zones, timeout, conditional }): Params<Editing>,
     request: IdempotencyKey,
+    exchange: Metered,
     headers: HeaderMap,
     Payload(value): Payload,
 ) -> Result<Response, Refusal> {
     let wait = Wait::of(&Publishing { reach, zones, timeout })?;
-    let edit = restrict(once(topic.edit(&key), request), &headers, conditional)?;
+    let edit = restrict(topic.edit(&key), &headers, conditional)?;
+    let edit = once(edit, request, &gossiper, &exchange).await?;
     let written = match duration("lifetime", lifetime.as_deref())? {
         Some(Duration::ZERO) => {
             return Err(bad("lifetime: it can't be 0; leave it out to keep the value"));
@@ -68,10 +73,12 @@ pub(super) async fn remove(
     Segments(Key { key }): Segments<Key>,
     Params(Editing { lifetime, reach, zones, timeout, conditional }): Params<Editing>,
     request: IdempotencyKey,
+    exchange: Metered,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
     let wait = Wait::of(&Publishing { reach, zones, timeout })?;
-    let edit = restrict(once(topic.edit(&key), request), &headers, conditional)?;
+    let edit = restrict(topic.edit(&key), &headers, conditional)?;
+    let edit = once(edit, request, &gossiper, &exchange).await?;
     let removed = match duration("lifetime", lifetime.as_deref())? {
         Some(Duration::ZERO) => {
             return Err(bad(
@@ -89,11 +96,16 @@ pub(super) async fn remove(
     }
 }
 
-pub(super) fn once(edit: Edit, IdempotencyKey(request): IdempotencyKey) -> Edit {
-    match request {
-        Some(request) => edit.once(&request),
-        None => edit,
-    }
+/// Applies a request's idempotency key. The edit must follow at once, because this fails if the client has left.
+pub(super) async fn once(
+    edit: Edit,
+    IdempotencyKey(request): IdempotencyKey,
+    gossiper: &Gossiper,
+    exchange: &Exchange,
+) -> Result<Edit, Refusal> {
+    let Some(request) = request else { return Ok(edit) };
+    require_client(gossiper, exchange).await?;
+    Ok(edit.once(&request))
 }
 
 fn refuse(error: PublishError) -> Result<Response, Refusal> {

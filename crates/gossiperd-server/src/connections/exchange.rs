@@ -50,6 +50,8 @@ struct Activity {
     streams: usize,
     /// When the last exchange ended.
     ended_at: Option<Instant>,
+    /// Whether hyper has read the end of the input. With TLS, that end can come before the socket's.
+    has_input_ended: bool,
     /// Waits until only streams are open.
     waiter: Option<Waker>,
 }
@@ -129,9 +131,11 @@ impl Connection {
         activity.open == 0 && activity.ended_at.is_none_or(|at| at.elapsed() >= time)
     }
 
-    /// Whether a response that will end by itself is under way. If so, the waker learns of its end.
-    pub(super) fn owes_response(&self, waker: &Waker) -> bool {
+    /// Notes the end of the input. Returns whether a response that will end by itself is under way. If so, the waker learns
+    /// of its end.
+    pub(super) fn end_input(&self, waker: &Waker) -> bool {
         let mut activity = lock(&self.activity);
+        activity.has_input_ended = true;
         activity.waiter = Some(waker.clone());
         activity.open > activity.streams
     }
@@ -204,6 +208,12 @@ impl Exchange {
 
     pub(crate) fn peer(&self) -> SocketAddr {
         self.connection.peer
+    }
+
+    /// Whether the client has closed the connection, or at least its sending side.
+    pub(crate) fn has_client_closed(&self) -> bool {
+        let has_input_ended = lock(&self.connection.activity).has_input_ended;
+        has_input_ended || self.connection.shortcut.has_peer_closed()
     }
 
     /// For the body of a response of unknown length.

@@ -1,7 +1,8 @@
 //! Lets another task write to a connection's socket while hyper has nothing to write.
 //!
 //! For a small chunk of an event stream, waking the connection's task and passing through hyper takes nearly as
-//! much CPU time as the system call. Only HTTP/1.1 without TLS has this shortcut.
+//! much CPU time as the system call. Only HTTP/1.1 without TLS has this shortcut. On any connection, a request can ask here whether
+//! the socket's peer has closed it.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
@@ -9,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf as _, Bytes};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::io::AsyncWrite;
 use tokio::net::tcp::OwnedWriteHalf;
 
@@ -50,6 +52,17 @@ impl Shortcut {
     /// The body must call this at its first poll, and whenever it returns a chunk that later ones must follow.
     pub(crate) fn close(&self) {
         lock(&self.0).is_open = false;
+    }
+
+    /// Asks the kernel, which knows of a close even while hyper has yet to read the bytes before it.
+    pub(super) fn has_peer_closed(&self) -> bool {
+        #[cfg(target_os = "linux")]
+        const CLOSED: PollFlags = PollFlags::RDHUP;
+        #[cfg(not(target_os = "linux"))]
+        const CLOSED: PollFlags = PollFlags::HUP;
+        lock(&self.0).socket.as_ref().is_none_or(|socket| {
+            poll(&mut [PollFd::new(socket.as_ref(), CLOSED)], Some(&Timespec::default())) == Ok(1)
+        })
     }
 
     /// Writes without waiting. `keep` returns the same bytes together with their lease.

@@ -49,7 +49,8 @@ impl<'a, S> Socket<'a, S> {
 
     /// hyper would drop the request as soon as it sees the end of the input (RFC 9112, section 9.6).
     fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        if !self.connection.owes_response(context.waker()) {
+        let owes_response = self.connection.end_input(context.waker());
+        if !owes_response {
             return Poll::Ready(());
         }
         let deadline = self.half_closed.get_or_insert_with(|| Box::pin(sleep(HALF_CLOSE_MAX)));

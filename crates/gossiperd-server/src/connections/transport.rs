@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, join};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Join, join};
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
 use tokio::sync::watch;
@@ -53,8 +53,11 @@ const H2_WINDOW: u32 = H2_STREAMS * H2_STREAM_WINDOW;
 /// h2 takes another chunk of a response only while it has less than this. So a stalled stream holds two.
 const H2_UNSENT: usize = 16 << 10;
 
+/// Both halves of a socket. Dropping this ends only the sending side.
+type Halves<'a> = Join<&'a mut OwnedReadHalf, Writer>;
+
 pub(super) async fn serve(
-    mut stream: TcpStream,
+    stream: TcpStream,
     connection: Arc<Connection>,
     stopping: watch::Receiver<()>,
 ) {
@@ -62,19 +65,13 @@ pub(super) async fn serve(
     _ = stream.set_nodelay(true);
     limit_unsent(&stream);
     let served = async {
-        let mut reader = match &connection.shared.settings.tls {
-            Some(tls) => {
-                // Plain connections shouldn't pay for the size of this future.
-                Box::pin(serve_tls(&mut stream, tls, &connection, stopping)).await;
-                stream.into_split().0
-            }
-            None => {
-                let (mut reader, writer) = stream.into_split();
-                let writer = Writer::new(connection.shortcut.clone(), writer);
-                serve_http1(join(&mut reader, writer), &connection, stopping).await;
-                reader
-            }
-        };
+        let (mut reader, writer) = stream.into_split();
+        let stream = join(&mut reader, Writer::new(connection.shortcut.clone(), writer));
+        match &connection.shared.settings.tls {
+            // Plain connections shouldn't pay for the size of this future.
+            Some(tls) => Box::pin(serve_tls(stream, tls, &connection, stopping)).await,
+            None => serve_http1(stream, &connection, stopping).await,
+        }
         let silence =
             if connection.is_in_reserve { RESERVE_SILENCE_MAX } else { LINGER_SILENCE_MAX };
         _ = timeout(LINGER_MAX, linger(&mut reader, silence)).await;
@@ -96,7 +93,7 @@ async fn linger(stream: &mut OwnedReadHalf, silence_max: Duration) -> io::Result
 }
 
 async fn serve_tls(
-    stream: &mut TcpStream,
+    stream: Halves<'_>,
     tls: &Tls,
     connection: &Arc<Connection>,
     mut stopping: watch::Receiver<()>,
@@ -115,12 +112,12 @@ async fn serve_tls(
 }
 
 async fn handshake<'a>(
-    stream: &'a mut TcpStream,
+    mut stream: Halves<'a>,
     tls: &Tls,
     connection: &Connection,
-) -> io::Result<TlsStream<&'a mut TcpStream>> {
+) -> io::Result<TlsStream<Halves<'a>>> {
     let mut first = [HANDSHAKE];
-    stream.peek(&mut first).await?;
+    stream.reader_mut().peek(&mut first).await?;
     if first != [HANDSHAKE] {
         stream.write_all(PLAIN_HTTP.as_bytes()).await?;
         return Err(io::Error::other("the client speaks plain HTTP"));
