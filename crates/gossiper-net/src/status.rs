@@ -313,6 +313,13 @@ impl Gossiper {
         }
     }
 
+    /// Whether the node has begun to stop, and takes no further commands.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_stopping(&self) -> bool {
+        self.0.commands.is_closed()
+    }
+
     /// Follows the [status](Self::status).
     #[must_use]
     pub fn statuses(&self) -> Statuses {

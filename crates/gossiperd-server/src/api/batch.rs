@@ -45,7 +45,7 @@ pub(super) async fn publish(
     // Waiting for other nodes must not keep the body in memory.
     drop(body);
     let ids = store(&topic, key.as_deref(), offset.unwrap_or(0), lines).await?;
-    Ok(answer(&gossiper, &exchange, Awaited { ids, keys: None }, wait, StatusCode::CREATED).await)
+    answer(&gossiper, &exchange, Awaited { ids, keys: None }, wait, StatusCode::CREATED).await
 }
 
 /// Reserves the memory for the answer to a batch, and `more` bytes.
@@ -77,9 +77,9 @@ pub(super) async fn answer(
     awaited: Awaited,
     wait: Option<Wait>,
     mut status: StatusCode,
-) -> Answer {
+) -> Result<Answer, Refusal> {
     let reached = match wait {
-        Some(wait) => exchange.lend_response(wait.reach(gossiper, &awaited)).await,
+        Some(wait) => exchange.lend_response(wait.reach(gossiper, &awaited)).await?,
         None => None,
     };
     let mut answer =
@@ -92,7 +92,7 @@ pub(super) async fn answer(
         (answer.at, answer.lacking, answer.zones) =
             (Some(reach.at), Some(reach.lacking), reach.zones);
     }
-    (status, Json(answer))
+    Ok((status, Json(answer)))
 }
 
 /// If the key names a longer input, this many of its lines come before the batch.

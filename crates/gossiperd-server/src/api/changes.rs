@@ -70,7 +70,7 @@ pub(super) async fn write(
         let (ids, keys) = blocking(move || parse_stored(&body)).await??;
         exchange.try_grow(keys.iter().map(|it| memory_of(&it.key)).sum())?;
         let awaited = Awaited { ids, keys: Some((topic, keys)) };
-        return Ok(answer(&gossiper, &exchange, awaited, Some(wait), StatusCode::OK).await);
+        return answer(&gossiper, &exchange, awaited, Some(wait), StatusCode::OK).await;
     }
     let bytes = lines(&body).take(BATCH_LINES_MAX).map(|it| it.len() + WRITE_BYTES).sum();
     let (node, reserved) = (gossiper.clone(), exchange.clone());
@@ -100,7 +100,7 @@ pub(super) async fn write(
         Ok::<_, Refusal>(Awaited { ids, keys: Some((topic, keys.collect())) })
     });
     let awaited = task.await.map_err(unavailable)??;
-    Ok(answer(&gossiper, &exchange, awaited, wait, StatusCode::OK).await)
+    answer(&gossiper, &exchange, awaited, wait, StatusCode::OK).await
 }
 
 /// The memory that a key takes while its request waits for other nodes.

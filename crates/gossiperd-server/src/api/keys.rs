@@ -60,7 +60,7 @@ pub(super) async fn set(
     };
     match written.map(|sent| sent.id()) {
         Ok(id) => {
-            Ok(tagged(answer(&gossiper, id, Some((topic, key)), wait, StatusCode::OK).await, id))
+            Ok(tagged(answer(&gossiper, id, Some((topic, key)), wait, StatusCode::OK).await?, id))
         }
         Err(error) => refuse(error),
     }
@@ -90,7 +90,7 @@ pub(super) async fn remove(
     };
     match removed {
         Ok(sent) => {
-            Ok(answer(&gossiper, sent.id(), Some((topic, key)), wait, StatusCode::OK).await)
+            answer(&gossiper, sent.id(), Some((topic, key)), wait, StatusCode::OK).await
         }
         Err(error) => refuse(error),
     }

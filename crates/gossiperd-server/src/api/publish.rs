@@ -33,7 +33,7 @@ pub(super) async fn publish(
     }
     let wait = Wait::of(&params)?;
     let id = publish_to(&topic, key, payload).await?;
-    Ok(answer(&gossiper, id, None, wait, StatusCode::CREATED).await)
+    answer(&gossiper, id, None, wait, StatusCode::CREATED).await
 }
 
 pub(super) async fn publish_to(
@@ -69,19 +69,19 @@ pub(super) async fn answer(
     key: Option<(Topic, String)>,
     wait: Option<Wait>,
     success: StatusCode,
-) -> Response {
+) -> Result<Response, Refusal> {
     let Some(wait) = wait else {
-        return json_response(success, HeaderMap::new(), id_json(id));
+        return Ok(json_response(success, HeaderMap::new(), id_json(id)));
     };
     let awaited = match key {
         Some((topic, key)) => Awaited::change(topic, key, id),
         None => Awaited { ids: vec![id], keys: None },
     };
     // Requests that don't wait shouldn't pay for the size of this future.
-    let (_, reach) = Box::pin(wait.reach(gossiper, &awaited)).await.unwrap_or_default();
+    let (_, reach) = Box::pin(wait.reach(gossiper, &awaited)).await?.unwrap_or_default();
     // The message is stored either way, and reaches the others later.
     let status = if wait.is_met_by(&reach) { success } else { StatusCode::ACCEPTED };
-    (status, Json(reach_json(id, reach))).into_response()
+    Ok((status, Json(reach_json(id, reach))).into_response())
 }
 
 pub(super) fn reach_json(id: MessageId, reach: ZoneReach) -> Sent {

@@ -13,7 +13,7 @@ use gossiperd_api::request::Publishing;
 use tokio::time::{sleep, timeout};
 
 use super::extract::duration;
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, unavailable};
 
 /// How long a request waits for other nodes, unless it says something else.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -100,7 +100,26 @@ impl Wait {
     }
 
     /// Returns the reach of the first message that too few nodes or zones have, or else of the last one.
-    pub(super) async fn reach(self, gossiper: &Gossiper, awaited: &Awaited) -> Option<Reached> {
+    ///
+    /// A node that stops can't ask its peers any more, although it still sends them its messages. So it doesn't claim that they
+    /// lack a message, but lets the client retry at another node.
+    pub(super) async fn reach(
+        self,
+        gossiper: &Gossiper,
+        awaited: &Awaited,
+    ) -> Result<Option<Reached>, Refusal> {
+        let reached = self.reach_in_time(gossiper, awaited).await;
+        let is_missed = reached.as_ref().is_some_and(|(_, reach)| !self.is_met_by(reach));
+        if is_missed && gossiper.is_stopping() {
+            return Err(unavailable(
+                "the node has stored the write, but is stopping, and can't wait for other nodes: retry at \
+                 another node, with the same Idempotency-Key",
+            ));
+        }
+        Ok(reached)
+    }
+
+    async fn reach_in_time(self, gossiper: &Gossiper, awaited: &Awaited) -> Option<Reached> {
         tokio::select! {
             biased;
             reach = self.reach_of_all(gossiper, awaited) => return reach,
