@@ -14,6 +14,7 @@ mod json;
 mod keys;
 mod membership;
 mod node;
+mod object;
 mod publish;
 mod reach;
 mod readers;

@@ -1,7 +1,9 @@
 //! Reads the body of a request, within the limits on size, time, and memory.
 
+mod gzip;
+
 use std::error::Error;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::iter;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,12 +12,12 @@ use axum::body::{Body, BodyDataStream, Bytes, HttpBody as _};
 use axum::extract::{FromRequest, Request};
 use axum::http::header::{CONTENT_ENCODING, EXPECT};
 use axum::http::{HeaderMap, StatusCode};
-use flate2::write::MultiGzDecoder;
 use futures_util::StreamExt as _;
 use gossiper_net::Gossiper;
 use gossiperd_api::{Code, PAYLOAD_MAX};
 use tokio::time::{Instant, timeout_at};
 
+use self::gzip::Decoder;
 use crate::connections::{Exchange, Leased, SILENCE_MAX, SMALL};
 use crate::headers::list;
 use crate::memory::lock;
@@ -220,46 +222,21 @@ pub(crate) async fn read_small(body: Body) -> Result<Bytes, Refusal> {
 }
 
 async fn read_gzip(chunks: &mut Chunks, max: usize, exchange: &Exchange) -> Result<Bytes, Refusal> {
-    let invalid = |error: io::Error| match error.kind() {
-        ErrorKind::FileTooLarge => too_large(format!(
-            "decompressed, the payload has more than {max} bytes, which is the most"
-        )),
-        _ => bad(format!("the body isn't complete and valid gzip: {error}")),
-    };
     // Data that doesn't compress grows a little.
     let compressed_max = max + max / 64;
     if chunks.length.is_some_and(|length| length > compressed_max as u64) {
         return Err(longer_than(max, max));
     }
     let mut lease = exchange.reserve_upload(max + DECODER_BYTES).await?;
-    let mut decoder = MultiGzDecoder::new(Capped { bytes: Vec::with_capacity(max), max });
+    let mut decoder = Decoder::new(max);
     while let Some(chunk) = chunks.next().await? {
         if chunks.received > compressed_max {
             return Err(longer_than(max, max));
         }
-        decoder.write_all(&chunk).map_err(invalid)?;
+        decoder = decoder.write(&chunk)?;
     }
-    let mut body = decoder.finish().map_err(invalid)?.bytes;
+    let mut body = decoder.finish()?;
     body.shrink_to_fit();
     lease.settle(body.len());
     Ok(Leased::bytes(body.into(), lease))
-}
-
-/// Refuses to grow beyond `max`, because gzip can expand a thousand times.
-struct Capped {
-    bytes: Vec<u8>,
-    max: usize,
-}
-
-impl Write for Capped {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.bytes.len() + bytes.len() > self.max {
-            return Err(ErrorKind::FileTooLarge.into());
-        }
-        self.bytes.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }

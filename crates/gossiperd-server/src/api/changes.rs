@@ -21,9 +21,9 @@ use tokio::time::timeout;
 
 use super::abandoned::{self, require_client};
 use super::batch::{Answer, answer, reserve};
-use super::blocking;
 use super::extract::{Changed, IdempotencyKey, Metered, Params, Topics};
 use super::reach::{Awaited, ChangedKey, Wait};
+use super::{blocking, object};
 use crate::refusal::{Refusal, bad, too_large, unavailable};
 use crate::upload::{BODY_MAX, Payload};
 
@@ -33,6 +33,9 @@ const GROUP_BYTES: usize = 4 << 20;
 const WRITE_BYTES: usize = 2 << 10;
 /// How long a node that stops goes on with the requests that it has started. Its peers get the rest of [`STOP_TIME`](super::STOP_TIME).
 const FINISH_TIME: Duration = Duration::from_secs(3);
+
+/// The fields of a line that hold its value.
+const PAYLOADS: &[&str] = &["payload", "payload_base64"];
 
 /// Each request shares this lock while it writes, so that a clean stop doesn't leave a part of its changes.
 #[derive(Clone, Default)]
@@ -111,12 +114,12 @@ fn memory_of(key: &str) -> usize {
 /// Reads the body of a request with `verify=true`.
 fn parse_stored(body: &[u8]) -> Result<(Vec<MessageId>, Vec<ChangedKey>), Refusal> {
     let parse = |(json, number)| {
-        let at = |reason: &str| format!("line {number}: {reason:.200}");
+        let at = |reason: &str| format!("line {number}: {reason}");
         if number > BATCH_LINES_MAX {
             return Err(too_large(at(&format!("a batch has at most {BATCH_LINES_MAX} lines"))));
         }
         let StoredChange { key, id, version } =
-            serde_json::from_slice(json).map_err(|error| bad(at(&error.to_string())))?;
+            object::parse(json, PAYLOADS).map_err(|error| bad(at(&error)))?;
         let id: MessageId = id.parse().map_err(|_| bad(at("id isn't the id of a change")))?;
         Ok((id, ChangedKey { key, version: Some(version) }))
     };
@@ -156,7 +159,7 @@ struct Change {
 impl Change {
     fn parse(json: &[u8]) -> Result<Self, String> {
         let mut line: KeyChange =
-            serde_json::from_slice(json).map_err(|error| format!("{:.200}", error.to_string()))?;
+            object::parse(json, PAYLOADS)?;
         let expected = match (&line.if_match, line.if_absent) {
             (None, is_absent) => is_absent.then_some(None),
             (Some(id), false) => Some(Some(id.parse().map_err(|_| "if_match isn't an id")?)),

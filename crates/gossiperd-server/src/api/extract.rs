@@ -193,6 +193,7 @@ impl IdempotencyKey {
 
 pub(super) fn position(parameter: &str, text: &str) -> Result<Bookmark, Refusal> {
     text.parse().map_err(|_| {
+        let text = &text[..text.floor_char_boundary(200)];
         bad(format!("{parameter}: {text:?} isn't a position that this API has returned"))
     })
 }

@@ -9,7 +9,7 @@ use gossiperd_api::request::Confirmation;
 
 use super::extract::{Caller, Metered, Nothing, Params, Patterns, Segments, position};
 use super::json::LIST_MEMORY;
-use super::{blocking, blocking_steps, building};
+use super::{blocking, blocking_steps, building, object};
 use crate::refusal::{Refusal, bad};
 use crate::tokens::{ALL, Right, Rights};
 use crate::upload::Payload;
@@ -58,7 +58,7 @@ pub(super) async fn confirm(
     rights: Caller,
     Payload(body): Payload,
 ) -> Result<StatusCode, Refusal> {
-    let body: Confirmation = serde_json::from_slice(&body)
+    let body: Confirmation = object::parse(&body, &["position"])
         .map_err(|error| bad(format!(r#"send {{"position":"…"}} as the body: {error}"#)))?;
     let upto = position("position", &body.position)?;
     require(&rights, Right::Read, gossiper.reader(&name)).await?;
