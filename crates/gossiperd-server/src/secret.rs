@@ -1,6 +1,6 @@
 //! The cluster's secret in a file.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
@@ -15,8 +15,7 @@ use crate::Failure;
 pub fn create(file: Option<&Path>) -> Result<(), Failure> {
     let text = Secret::generate().to_text();
     let Some(path) = file else {
-        print(text)?;
-        return store_stdout().map_err(|error| format!("can't write to stdout: {error}").into());
+        return print_privately(&text);
     };
     // Only the owner may read it, and no other process can see it with other permissions before.
     let created = File::options().write(true).create_new(true).mode(0o600).open(path);
@@ -33,11 +32,27 @@ pub fn create(file: Option<&Path>) -> Result<(), Failure> {
     })
 }
 
-/// Makes the output last if it goes to a file, as in `gossiperd secret >cluster.key`. Closing a duplicate reports the same
-/// errors as closing stdout.
-fn store_stdout() -> io::Result<()> {
-    let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-    if stdout.metadata()?.is_file() { sync_and_close(stdout) } else { Ok(()) }
+/// Prints a secret. If stdout is a file, as in `gossiperd secret >cluster.key`, other users lose their permissions for that file
+/// first, and the secret is synced. Closing a duplicate reports the same errors as closing stdout.
+fn print_privately(text: &str) -> Result<(), Failure> {
+    const OTHERS: u32 = 0o007;
+    let unwritable = |error: io::Error| format!("can't write to stdout: {error}");
+    let stdout = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(unwritable)?);
+    let file = stdout.metadata().map_err(unwritable)?;
+    if !file.is_file() {
+        return Ok(print(text)?);
+    }
+    let mode = file.permissions().mode();
+    if mode & OTHERS != 0 {
+        stdout.set_permissions(Permissions::from_mode(mode & !OTHERS)).map_err(|error| {
+            format!(
+                "other users could read the file on stdout, and its permissions can't be changed ({error}): \
+                 run `gossiperd secret FILE` instead"
+            )
+        })?;
+    }
+    print(text)?;
+    Ok(sync_and_close(stdout).map_err(unwritable)?)
 }
 
 /// Reads a secret. If there is no file yet, it gets a new one.
