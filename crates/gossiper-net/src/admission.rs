@@ -6,6 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
 use std::{fmt, fs, io, iter};
 
+use data_encoding::HEXLOWER_PERMISSIVE;
 use gossiper_member::cluster::members::{
     Cluster, Fingerprint, HOST_MAX, Key, Member, NAME_MAX, is_name,
 };
@@ -49,16 +50,18 @@ impl Secret {
     /// If the file can't be read, or contains anything else.
     pub fn all_from_file(path: impl AsRef<Path>) -> io::Result<Vec<Self>> {
         let path = path.as_ref();
-        let text = fs::read_to_string(path).map_err(|error| {
-            let why = match error.kind() {
-                io::ErrorKind::InvalidData => "save it as UTF-8, not as UTF-16".to_owned(),
-                _ => error.to_string(),
-            };
-            io::Error::new(error.kind(), format!("{}: {why}", path.display()))
+        let bytes = fs::read(path).map_err(|error| {
+            io::Error::new(error.kind(), format!("{}: {error}", path.display()))
         })?;
         let invalid =
             |why| io::Error::new(io::ErrorKind::InvalidData, format!("{}{why}", path.display()));
-        let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines());
+        let (text, _, has_errors) = encoding_rs::UTF_8.decode(&bytes);
+        // UTF-16 without a byte order mark shows by its NULs.
+        if has_errors || text.contains('\0') {
+            let why = ": it is neither UTF-8, nor UTF-16 with a byte order mark: save it as UTF-8";
+            return Err(invalid(why.into()));
+        }
+        let lines = (1..).zip(text.lines());
         let lines = Vec::from_iter(lines.filter(|(_, line)| !line.trim().is_empty()));
         match lines.len() {
             0 | 1 => Ok(vec![text.parse().map_err(|error| invalid(format!(": {error}")))?]),
@@ -75,7 +78,7 @@ impl Secret {
     /// The secret as 64 hexadecimal digits.
     #[must_use]
     pub fn to_text(&self) -> String {
-        self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+        HEXLOWER_PERMISSIVE.encode(&self.0)
     }
 
     /// The key for the endpoint of the node with this name.
@@ -97,12 +100,9 @@ impl FromStr for Secret {
     type Err = InvalidSecret;
 
     fn from_str(text: &str) -> Result<Self, InvalidSecret> {
-        // Some editors put a byte order mark in front of a file.
-        let digits = text.trim_start_matches('\u{feff}').trim().as_bytes();
-        let (pairs, []) = digits.as_chunks::<2>() else { return Err(InvalidSecret) };
-        let digit = |digit: u8| char::from(digit).to_digit(16).ok_or(InvalidSecret);
-        let bytes = pairs.iter().map(|&[high, low]| Ok((digit(high)? << 4 | digit(low)?) as u8));
-        let bytes = bytes.collect::<Result<Vec<u8>, _>>()?;
+        // A line of joined files can begin with a byte order mark.
+        let digits = text.trim_start_matches('\u{feff}').trim();
+        let bytes = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map_err(|_| InvalidSecret)?;
         bytes.try_into().map(Self).map_err(|_| InvalidSecret)
     }
 }
@@ -392,9 +392,15 @@ mod tests {
             fs::write(&path, format!("{before}{}{after}", secret.to_text())).unwrap();
             assert_eq!(Secret::from_file(&path).unwrap(), secret, "{before:?}, {after:?}");
         }
-        fs::write(&path, b"\xff\xfe0\x000\x00").unwrap();
-        let error = Secret::from_file(&path).unwrap_err().to_string();
-        assert!(error.ends_with("cluster.key: save it as UTF-8, not as UTF-16"), "{error}");
+        let text = format!("\u{feff}{}\r\n", secret.to_text().to_uppercase());
+        let utf16 = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        fs::write(&path, &utf16).unwrap();
+        assert_eq!(Secret::from_file(&path).unwrap(), secret);
+        for undecodable in [&utf16[2..], b"gr\xfcn"] {
+            fs::write(&path, undecodable).unwrap();
+            let error = Secret::from_file(&path).unwrap_err().to_string();
+            assert!(error.ends_with("with a byte order mark: save it as UTF-8"), "{error}");
+        }
         for wrong in ["", "12", &"x".repeat(64), &"0".repeat(63), &"0".repeat(66)] {
             fs::write(&path, wrong).unwrap();
             let error = Secret::from_file(&path).unwrap_err().to_string();

@@ -4,11 +4,11 @@
 //! all others, but has a lifetime of its own. One [`Tail`] per node yields the new messages of all topics.
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
 use std::mem;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 pub use gossiper_member::format::census::{Kind, NAME_BYTES_MAX, NAMES_MAX};
 pub use gossiper_member::format::topic_filter::TopicFilter;
 use gossiper_member::log::{self, Log, Taken};
@@ -48,11 +48,7 @@ pub fn topic_of(channel: &[u8]) -> Cow<'_, str> {
     {
         return Cow::Borrowed(name);
     }
-    let mut topic = HASHED.to_owned();
-    for byte in Sha256::digest(channel) {
-        write!(topic, "{byte:02x}").expect("a string takes any text");
-    }
-    Cow::Owned(topic)
+    Cow::Owned(HASHED.to_owned() + &HEXLOWER.encode(&Sha256::digest(channel)))
 }
 
 fn is_hashed(topic: &str) -> bool {

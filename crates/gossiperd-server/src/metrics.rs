@@ -10,9 +10,10 @@ use std::fmt::{Display, Write as _};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use gossiper_net::{Currency, Gossiper, Stats, Usage, literal};
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::system;
 use crate::tokens::{Right, Rights};
@@ -148,14 +149,9 @@ impl Metrics {
         if let Some(Ok(kibibytes)) = memory.map(str::parse::<u64>) {
             self.gauge("process_resident_memory_bytes", "Resident memory.", kibibytes << 10);
         }
-        if let Some(seconds) = cpu_seconds() {
-            self.figure(
-                "counter",
-                "process_cpu_seconds_total",
-                "User and system CPU time.",
-                seconds,
-            );
-        }
+        let time = clock_gettime(ClockId::ProcessCPUTime);
+        let seconds = Duration::try_from(time).unwrap_or_default().as_secs_f64();
+        self.figure("counter", "process_cpu_seconds_total", "User and system CPU time.", seconds);
     }
 
     fn gauge(&mut self, name: &str, help: &str, value: u64) {
@@ -190,15 +186,6 @@ impl Metrics {
             _ = writeln!(self.0, "{name}{{{label}=\"{text}\"}} {value}");
         }
     }
-}
-
-/// See proc_pid_stat(5). The program's name comes before the fields, and may have spaces.
-fn cpu_seconds() -> Option<f64> {
-    const TICKS_PER_SECOND: f64 = 100.0;
-    let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    let user_and_system = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
-    let ticks: Option<f64> = user_and_system.map(|ticks| ticks.parse::<f64>().ok()).sum();
-    Some(ticks? / TICKS_PER_SECOND)
 }
 
 /// The bytes of each kind of pinned data.

@@ -1,5 +1,7 @@
 //! Encodes replies and pushes.
 
+use core::fmt::NumBuffer;
+
 use bytes::{BufMut as _, BytesMut};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,8 +42,10 @@ impl<'a> Reply<'a> {
         self.line(b'-', text.replace(['\r', '\n'], " ").as_bytes())
     }
 
-    pub(super) fn integer(&mut self, number: impl itoa::Integer) -> &mut Self {
-        self.header(b':', number)
+    /// RESP's integers have 64 bits and a sign. No count or id is larger.
+    pub(super) fn integer(&mut self, number: impl TryInto<i64>) -> &mut Self {
+        let number = number.try_into().unwrap_or(i64::MAX);
+        self.line(b':', number.format_into(&mut NumBuffer::new()).as_bytes())
     }
 
     pub(super) fn bulk(&mut self, bytes: impl AsRef<[u8]>) -> &mut Self {
@@ -52,7 +56,7 @@ impl<'a> Reply<'a> {
     pub(super) fn bulk_or_null(&mut self, bytes: Option<&[u8]>) -> &mut Self {
         match (bytes, self.protocol) {
             (Some(bytes), _) => self.bulk(bytes),
-            (None, Protocol::Resp2) => self.header(b'$', -1),
+            (None, Protocol::Resp2) => self.line(b'$', b"-1"),
             (None, Protocol::Resp3) => self.line(b'_', b""),
         }
     }
@@ -90,8 +94,8 @@ impl<'a> Reply<'a> {
         }
     }
 
-    fn header(&mut self, kind: u8, number: impl itoa::Integer) -> &mut Self {
-        self.line(kind, itoa::Buffer::new().format(number).as_bytes())
+    fn header(&mut self, kind: u8, len: usize) -> &mut Self {
+        self.line(kind, len.format_into(&mut NumBuffer::new()).as_bytes())
     }
 
     fn line(&mut self, kind: u8, text: &[u8]) -> &mut Self {

@@ -3,6 +3,7 @@
 //! Nearly all events are messages. serde looks at each byte of each name and value, and hands over small pieces. This
 //! module copies whole strings that need no escapes.
 
+use core::fmt::NumBuffer;
 use std::fmt::Write as _;
 
 use gossiperd_api::Message;
@@ -57,7 +58,7 @@ pub(super) fn write(chunk: &mut String, message: Message) {
 fn number(chunk: &mut String, name: &str, value: Option<u64>) {
     let Some(value) = value else { return };
     chunk.push_str(name);
-    chunk.push_str(itoa::Buffer::new().format(value));
+    chunk.push_str(value.format_into(&mut NumBuffer::new()));
     chunk.push(',');
 }
 
