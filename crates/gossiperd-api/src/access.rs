@@ -1,34 +1,49 @@
-//! The form of a token, and the hosts that need none.
+//! The form of a token and of its file, and the hosts that need no token.
 
-use std::fs;
-use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::{fs, io};
 
 use http::Uri;
 
 use crate::Failure;
 
-/// Reads a client's token, which may have spaces around it.
-pub fn read_token(path: &Path) -> Result<String, Failure> {
-    let token = read_text(path)?.trim().to_owned();
-    if token.contains('\n') {
-        return Err(format!("{}: the token must be a single line", path.display()).into());
-    }
-    check_sendable(&token).map_err(|why| format!("{}: {why}", path.display()))?;
-    Ok(token)
+/// The text of a file.
+pub struct Text {
+    /// It has U+FFFD in place of invalid bytes.
+    pub lossy: String,
+    has_errors: bool,
 }
 
-pub fn read_text(path: &Path) -> Result<String, Failure> {
-    let text = fs::read_to_string(path).map_err(|error| match error.kind() {
-        ErrorKind::InvalidData => format!("{}: save it as UTF-8, not as UTF-16", path.display()),
-        _ => format!("{}: {error}", path.display()),
-    })?;
-    let text = text.trim_start_matches('\u{feff}');
-    if text.trim().is_empty() {
-        return Err(format!("{}: the token is empty", path.display()).into());
+impl Text {
+    /// Reads UTF-8, or the encoding that a byte order mark names.
+    pub fn read(path: &Path) -> io::Result<Self> {
+        let bytes = fs::read(path)?;
+        let (text, _, has_errors) = encoding_rs::UTF_8.decode(&bytes);
+        Ok(Self { lossy: text.into(), has_errors })
     }
-    Ok(text.into())
+
+    /// Fails if the file has another encoding. UTF-16 without a byte order mark shows by its NULs.
+    pub fn exact(&self) -> Result<&str, &'static str> {
+        if self.has_errors || self.lossy.contains('\0') {
+            return Err("it is neither UTF-8, nor UTF-16 with a byte order mark: save it as UTF-8");
+        }
+        Ok(&self.lossy)
+    }
+}
+
+/// Reads a client's token, which may have spaces around it.
+pub fn read_token(path: &Path) -> Result<String, Failure> {
+    let invalid = |why: &str| format!("{}: {why}", path.display());
+    let text = Text::read(path).map_err(|error| invalid(&error.to_string()))?;
+    let token = text.exact().map_err(invalid)?.trim();
+    if token.is_empty() {
+        return Err(invalid("the token is empty").into());
+    } else if token.contains('\n') {
+        return Err(invalid("the token must be a single line").into());
+    }
+    check_sendable(token).map_err(invalid)?;
+    Ok(token.into())
 }
 
 pub fn check_sendable(token: &str) -> Result<(), &'static str> {

@@ -27,9 +27,6 @@ use crate::secret::warn_if_public;
 use crate::tokens::{Right, Rights, Tokens};
 use crate::upload::Upload;
 
-const FRAGMENT: &str =
-    "has only one line, which makes all of that line a token with all permissions";
-
 static ALL_RIGHTS: LazyLock<Arc<Rights>> = LazyLock::new(|| Rights::all().into());
 static WRONG_TOKEN: LazyLock<Warning> = LazyLock::new(Warning::default);
 
@@ -45,10 +42,7 @@ impl Guard {
             return Self(None).allow_listening(address, "--http").map(|()| Self(None));
         };
         warn_if_public(path);
-        let tokens = Tokens::read(path)?;
-        if tokens.is_fragment {
-            tracing::warn!("{} {FRAGMENT}", path.display());
-        }
+        let tokens = Tokens::of(&Tokens::read(path)?, path)?;
         tokens.warn(path);
         Ok(Self(Some(watch::Sender::new(tokens))))
     }
@@ -71,13 +65,16 @@ impl Guard {
         self.0.as_ref().is_some_and(|tokens| tokens.borrow().count() > 1)
     }
 
-    /// Reads the tokens again. After an error, the old ones stay.
+    /// Reads the tokens again. If the file is unreadable, the old ones stay. If it is invalid, those stay whose lines it still
+    /// has, so that a typo doesn't keep a removed token alive.
     pub(crate) fn reload(&self, path: &Path) -> Result<(), Failure> {
         let Some(tokens) = &self.0 else { return Ok(()) };
-        let new = Tokens::read(path)?;
-        if new.is_fragment && !tokens.borrow().is_fragment {
-            return Err(format!("{} {FRAGMENT}", path.display()).into());
-        }
+        let text = Tokens::read(path)?;
+        let new = Tokens::of(&text, path).map_err(|error| {
+            let mut revoked = 0;
+            tokens.send_modify(|tokens| revoked = tokens.revoke_missing(&text.lossy));
+            if revoked == 0 { error } else { with_revoked(&error, revoked) }
+        })?;
         warn_if_public(path);
         new.warn(path);
         tokens.send_replace(new);
@@ -106,6 +103,11 @@ impl Guard {
         let name = tokens.borrow().name(&hash).cloned();
         Some(Caller { rights, name, token: Some((hash, tokens)) })
     }
+}
+
+/// Adds to the error of a reload that it has revoked tokens or secrets.
+pub(crate) fn with_revoked(error: &Failure, count: usize) -> Failure {
+    format!("{error}; but those whose lines are gone are revoked ({count})").into()
 }
 
 /// A client that the guard admits.
@@ -370,8 +372,11 @@ mod tests {
             fs::write(&path, text).unwrap();
             assert_eq!(read_token(&path).unwrap(), "abc", "{text:?}");
         }
+        fs::write(&path, b"\xff\xfea\0b\0c\0\r\0\n\0").unwrap();
+        assert_eq!(read_token(&path).unwrap(), "abc");
         for (bytes, says) in [
-            (&b"\xff\xfea\0"[..], "token: save it as UTF-8, not as UTF-16"),
+            (&b"a\0b\0"[..], "with a byte order mark: save it as UTF-8"),
+            (b"gr\xfcn", "with a byte order mark: save it as UTF-8"),
             (b"\xef\xbb\xbf\r\n", "token: the token is empty"),
             (b"abc\ndef\n", "token: the token must be a single line"),
         ] {

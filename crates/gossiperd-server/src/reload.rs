@@ -3,21 +3,25 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use gossiper_net::Gossiper;
+use gossiper_net::{Gossiper, Secret};
+use gossiperd_api::access::Text;
 use gossiperd_process::service;
 use tokio::signal::unix::Signal;
 use tokio::task::block_in_place;
 
-use crate::guard::Guard;
+use crate::guard::{Guard, with_revoked};
 use crate::lifecycle::Lifecycle;
 use crate::memory::lock;
 use crate::tls::Tls;
 use crate::{Failure, secret};
 
-/// Each kind of file is reloaded by itself. After an error, what the node has read before stays in use.
+/// Each kind of file is reloaded by itself. After an error, what the node has read before stays in use, apart from
+/// the secrets and [tokens](Guard::reload) that an invalid file no longer has.
 pub(crate) struct Reloader {
     pub(crate) gossiper: Gossiper,
     pub(crate) secret_file: PathBuf,
+    /// The secrets that the node accepts.
+    pub(crate) secrets: Vec<Secret>,
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) guard: Guard,
     pub(crate) token_file: Option<PathBuf>,
@@ -25,7 +29,7 @@ pub(crate) struct Reloader {
 }
 
 impl Reloader {
-    pub(crate) fn spawn(self, mut hangups: Signal) {
+    pub(crate) fn spawn(mut self, mut hangups: Signal) {
         let files = [
             ("secrets", true),
             ("certificate", self.tls.is_some()),
@@ -41,12 +45,8 @@ impl Reloader {
         });
     }
 
-    fn reload(&self) {
-        let secrets = secret::read(&self.secret_file).map(|secrets| {
-            let count = secrets.len();
-            self.gossiper.set_secrets(secrets);
-            format!(": {count} in use")
-        });
+    fn reload(&mut self) {
+        let secrets = self.reload_secrets();
         let mut errors = Vec::from_iter(self.report("secrets", secrets));
         if let Some(tls) = &self.tls {
             let expiry =
@@ -58,6 +58,26 @@ impl Reloader {
         }
         // `systemctl status` shows this. An empty status clears the last one.
         service::notify(&format!("STATUS={}", errors.join("; ").replace('\n', " ")));
+    }
+
+    fn reload_secrets(&mut self) -> Result<String, Failure> {
+        let (secrets, outcome) = match secret::read(&self.secret_file) {
+            Ok(secrets) => (secrets, Ok(())),
+            Err(error) => {
+                let Ok(text) = Text::read(&self.secret_file) else { return Err(error) };
+                let present = Vec::from_iter(text.lossy.lines().filter_map(|it| it.parse().ok()));
+                let (kept, gone): (Vec<_>, Vec<_>) =
+                    self.secrets.iter().cloned().partition(|secret| present.contains(secret));
+                // Without any secret, the node would lose its cluster.
+                if kept.is_empty() || gone.is_empty() {
+                    return Err(error);
+                }
+                (kept, Err(with_revoked(&error, gone.len())))
+            }
+        };
+        self.gossiper.set_secrets(secrets.clone());
+        self.secrets = secrets;
+        outcome.map(|()| format!(": {} in use", self.secrets.len()))
     }
 
     /// Records and logs the outcome for a file, and returns its error.

@@ -64,12 +64,14 @@ async fn run_node(args: ServeArgs) -> Result<(), Failure> {
     let http = listen(args.http, settings)?;
     if !args.data.as_deref().is_some_and(lifecycle::has_left) {
         let mut redis = listen_for_redis(&args.backplane, 0, &http, &guard)?;
-        let (gossiper, router) = stop.or_exit(join(&args, secrets, &http, redis.as_mut())).await?;
+        let (gossiper, router) =
+            stop.or_exit(join(&args, secrets.clone(), &http, redis.as_mut())).await?;
         let lifecycle =
             Lifecycle::start(gossiper.clone(), args.data.clone(), !args.join.is_empty());
         let reloader = Reloader {
             gossiper: gossiper.clone(),
             secret_file: args.secret_file,
+            secrets,
             tls,
             guard: guard.clone(),
             token_file: args.token_file,

@@ -1,12 +1,12 @@
 //! The API's certificate.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use der::{Decode as _, Reader as _, SliceReader, Tag, Tagged as _};
+use gossiperd_api::access::Text;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -86,16 +86,17 @@ fn load(chain_file: &Path, key_file: &Path) -> Result<Loaded, Failure> {
     Ok(Loaded { config: Arc::new(config), expiry })
 }
 
+/// Bytes that aren't text do no harm outside the blocks, as in the attributes that openssl copies from PKCS #12.
 fn read_pem(path: &Path) -> Result<String, String> {
-    let bytes = fs::read(path).map_err(|error| error.to_string())?;
-    if bytes.contains(&0) && !bytes.is_ascii() {
-        return Err("it isn't a PEM file: convert DER or PKCS #12 with openssl, \
-                    and save text as UTF-8"
-            .into());
-    }
-    // Editors add a byte order mark, and text that is pasted from YAML is indented.
-    let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
-    Ok(text.lines().flat_map(|line| [line.trim(), "\n"]).collect())
+    let text = Text::read(path).map_err(|error| error.to_string())?.lossy;
+    // Text that is pasted from YAML is indented, and joined files can have a byte order mark in the middle.
+    Ok(text.replace('\u{feff}', "").lines().flat_map(|line| [line.trim(), "\n"]).collect())
+}
+
+fn lacks_block(label: &str) -> String {
+    format!(
+        "it has no line `-----BEGIN {label}-----`: give a PEM file in UTF-8, and convert DER or PKCS #12 with openssl"
+    )
 }
 
 /// Returns at least one certificate.
@@ -103,9 +104,7 @@ fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let text = read_pem(path)?;
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     match chain {
-        Ok(chain) if chain.is_empty() => {
-            Err("it has no line `-----BEGIN CERTIFICATE-----`: give a certificate as PEM".into())
-        }
+        Ok(chain) if chain.is_empty() => Err(lacks_block("CERTIFICATE")),
         Ok(chain) => Ok(chain),
         Err(_) => Err("a certificate in it is damaged or cut short".into()),
     }
@@ -118,9 +117,7 @@ fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
         return Err("the key has a passphrase: remove it with `openssl pkey`".into());
     }
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| match error {
-        pem::Error::NoItemsFound => {
-            "it has no line `-----BEGIN PRIVATE KEY-----`: give a private key as PEM".into()
-        }
+        pem::Error::NoItemsFound => lacks_block("PRIVATE KEY"),
         _ => "the key in it is damaged or cut short".into(),
     })
 }

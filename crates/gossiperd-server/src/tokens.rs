@@ -1,16 +1,17 @@
 //! The token file, and what each token may do.
 //!
-//! A file with one line is a token that may do everything, unless that line is a comment. An entry of
-//! a list takes at least two lines, so a list is never mistaken for that.
+//! A file with one line is a token that may do everything, unless that line is a comment, or is left over from a list. In a
+//! list, an *entry* is a `token` line and the permissions below it. Removing a `token` line must give those permissions to no
+//! other token, so a blank line or a commented `token` line ends an entry.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
 use gossiper_member::model::selection::Token as Part;
 use gossiper_net::Author;
-use gossiperd_api::access::{check_sendable, read_text};
+use gossiperd_api::access::{Text, check_sendable};
 
 use crate::Failure;
 use crate::patterns::{covers, parts};
@@ -115,48 +116,64 @@ fn selects(pattern: &[Part], topic: &str) -> bool {
 pub(crate) struct Tokens {
     rights: HashMap<blake3::Hash, Arc<Rights>>,
     names: HashMap<blake3::Hash, Author>,
-    /// The file has one line, which looks as if it was left over from a list.
-    pub(crate) is_fragment: bool,
     /// Lines that are valid, but probably mistakes.
     warnings: Vec<String>,
 }
 
 impl Tokens {
-    pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        Ok(Self::parse(&read_text(path)?).map_err(|why| format!("{}, {why}", path.display()))?)
+    /// Reads a token file, which may be invalid.
+    pub(crate) fn read(path: &Path) -> Result<Text, Failure> {
+        Ok(Text::read(path).map_err(|error| format!("{}: {error}", path.display()))?)
+    }
+
+    /// Parses the text of the file at `path`.
+    pub(crate) fn of(text: &Text, path: &Path) -> Result<Self, Failure> {
+        let path = path.display();
+        let text = text.exact().map_err(|why| format!("{path}: {why}"))?;
+        if text.trim().is_empty() {
+            return Err(format!("{path}: the token is empty").into());
+        }
+        Ok(Self::parse(text).map_err(|why| format!("{path}, {why}"))?)
     }
 
     /// Errors end up in logs, so they never quote a line that could be a token.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let mut tokens = Self::default();
-        // Joined files can have a byte order mark in the middle.
-        let text = text.replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n");
+        let (mut tokens, text) = (Self::default(), normalize(text));
         let line = text.trim();
-        let entries = if line.contains('\n') || line.starts_with('#') {
+        let entries = if line.contains('\n') || is_part_of_list(line) {
             entries(&text, &mut tokens.warnings)?
         } else {
-            tokens.is_fragment = is_fragment(line).map_err(|why| format!("line 1: {why}"))?;
+            check_plain(line).map_err(|why| format!("line 1: {why}"))?;
             vec![(1, line, Rights::all())]
         };
-        if entries.is_empty() {
-            let warning = "line 1: the file has only comments, so every token is refused";
-            tokens.warnings.push(warning.into());
-        }
         let by_line = entries.iter().map(|&(at, token, _)| (at, token)).collect();
         if line.contains('\n') {
             tokens.names = names::parse(&text, &by_line, &mut tokens.warnings);
         }
         for (at, token, rights) in entries {
             if rights.0.is_empty() {
-                return Err(format!(
-                    "line {at}: add a permission below the token, such as `read >`"
+                tokens.warnings.push(format!(
+                    "line {at}: this token is refused: add a permission right below it, such as `read >`"
                 ));
-            }
-            if tokens.rights.insert(Self::hash(token), rights.into()).is_some() {
+            } else if tokens.rights.insert(Self::hash(token), rights.into()).is_some() {
                 return Err(format!("line {at}: this token is already in the list"));
             }
         }
+        if tokens.rights.is_empty() {
+            let warning = "line 1: the file grants no permission, so every token is refused";
+            tokens.warnings.push(warning.into());
+        }
         Ok(tokens)
+    }
+
+    /// Revokes the tokens that have no line in an invalid file, and returns their number. The others keep their permissions.
+    pub(crate) fn revoke_missing(&mut self, text: &str) -> usize {
+        let (text, before) = (normalize(text), self.count());
+        let hash =
+            |line| Self::hash(after_token(line).and_then(|it| token(it).ok()).unwrap_or(line));
+        let present: HashSet<_> = text.lines().map(str::trim).map(hash).collect();
+        self.rights.retain(|hash, _| present.contains(hash));
+        before - self.count()
     }
 
     pub(crate) fn warn(&self, path: &Path) {
@@ -180,28 +197,63 @@ impl Tokens {
     }
 }
 
-/// Checks the only line of a file, and says whether it begins like a line of a list.
-fn is_fragment(line: &str) -> Result<bool, &'static str> {
-    check_sendable(line)?;
-    let (first, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-    let is_fragment = first.eq_ignore_ascii_case("token") || Right::parse(first).is_some();
+/// Gives all lines the same end. Joined files can also have a byte order mark in the middle.
+fn normalize(text: &str) -> String {
+    text.replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n")
+}
+
+/// The first word of a trimmed line, and the rest.
+fn split(line: &str) -> (&str, &str) {
+    let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+    (word, rest.trim_start())
+}
+
+/// The rest of a line that begins with the word `token`.
+fn after_token(line: &str) -> Option<&str> {
+    let (word, rest) = split(line);
+    word.eq_ignore_ascii_case("token").then_some(rest)
+}
+
+/// The same for a comment.
+fn after_commented_token(line: &str) -> Option<&str> {
+    after_token(
+        line.strip_prefix('#')?.trim_start_matches(|it: char| it == '#' || it.is_whitespace()),
+    )
+}
+
+/// Whether the only line of a file is one of a list. As a token, `read orders` would be easy to guess, and get all permissions.
+fn is_part_of_list(line: &str) -> bool {
+    let (word, rest) = split(line);
+    let is_keyword = after_token(line).is_some() || Right::parse(word).is_some();
+    line.starts_with('#') || is_keyword && !rest.is_empty()
+}
+
+/// Checks the token of a file that has only one line.
+fn check_plain(line: &str) -> Result<(), &'static str> {
+    let (word, rest) = split(line);
     // Anyone could guess these, and would get all permissions.
-    if matches!(first, "//" | ";" | "--") && !rest.is_empty() {
+    if line.is_empty() || matches!(word, "//" | ";" | "--") && !rest.is_empty() {
         return Err("begin a comment with #");
     }
-    if is_fragment && rest.split_whitespace().any(|word| word == ALL || word.ends_with(".>")) {
-        return Err("write `token SECRET` on one line, and each permission on a line below it");
-    }
-    Ok(is_fragment)
+    check_sendable(line)
+}
+
+/// Whether a trimmed line ends the entry above it. Before the entry's first permission, a comment such as `# token of the shop`
+/// describes the entry. Later, it may be a revoked token with a remark.
+fn ends_entry(line: &str, has_permissions: bool) -> bool {
+    line.is_empty()
+        || after_commented_token(line).is_some_and(|rest| has_permissions || token(rest).is_ok())
 }
 
 fn token(text: &str) -> Result<&str, &'static str> {
-    let (token, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
-    let is_alone = rest.is_empty() || rest.trim_start().starts_with('#');
+    let (token, rest) = split(text);
+    let is_alone = rest.is_empty() || rest.starts_with('#');
     // In `token # later`, the token is missing.
     let is_comment = token.starts_with('#') && !rest.is_empty();
     if token.is_empty() || !is_alone || is_comment || check_sendable(token).is_err() {
-        return Err("write one word of ASCII characters after `token`");
+        return Err(
+            "write one word of ASCII characters after `token`, and each permission on a line below it",
+        );
     }
     Ok(token)
 }
@@ -227,23 +279,34 @@ fn entries<'a>(
     warnings: &mut Vec<String>,
 ) -> Result<Vec<(u32, &'a str, Rights)>, String> {
     let mut entries: Vec<(u32, &str, Rights)> = Vec::new();
-    let lines = (1..).zip(text.lines().map(str::trim));
-    for (at, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
+    // Whether the last entry takes further permissions.
+    let mut is_open = false;
+    for (at, line) in (1..).zip(text.lines().map(str::trim)) {
+        if line.is_empty() || line.starts_with('#') {
+            let has_permissions = entries.last().is_some_and(|(.., rights)| !rights.0.is_empty());
+            is_open &= !ends_entry(line, has_permissions);
+            continue;
+        }
         let invalid = |why: &str| format!("line {at}: {why}");
-        let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-        let rest = rest.trim_start();
-        if word.eq_ignore_ascii_case("token") {
+        if let Some(rest) = after_token(line) {
             let token = token(rest).map_err(invalid)?;
             if token.starts_with(['"', '\'']) && token.ends_with(['"', '\'']) {
                 warnings.push(invalid("the quotes count as part of the token"));
             }
             entries.push((at, token, Rights::default()));
+            is_open = true;
             continue;
         }
+        let (word, rest) = split(line);
         let right = Right::parse(word).ok_or_else(|| {
             invalid("expected `token`, `read`, `write`, `admin`, or `monitor`; a plain token must be a single line")
         })?;
-        let (.., rights) = entries.last_mut().ok_or_else(|| invalid("begin with `token …`"))?;
+        let Some((.., rights)) = entries.last_mut().filter(|_| is_open) else {
+            warnings.push(invalid(
+                "this permission has no token, and is ignored: a blank line or a commented `token` line ends an entry",
+            ));
+            continue;
+        };
         // Without quotes, `\*` would lose its backslash, and grant far more than was meant.
         let patterns = shlex::split(rest).ok_or_else(|| invalid("a quote isn't closed"))?;
         if patterns.concat().matches('\\').count() != rest.matches('\\').count() {
@@ -296,12 +359,67 @@ mod tests {
         }
     }
 
+    const LIST: &str =
+        "token a\nread x\n\ntoken b\n# name: bob\nwrite x\nread y\n\ntoken c\nadmin z";
+
+    #[test]
+    fn removing_a_token_line_changes_no_other_token() {
+        for token in ["a", "b", "c"] {
+            let mut expected = Tokens::parse(LIST).unwrap();
+            expected.rights.remove(&Tokens::hash(token));
+            expected.names.remove(&Tokens::hash(token));
+            let (line, dense) = (format!("token {token}\n"), LIST.replace("\n\n", "\n"));
+            let comments = ["# token X\n", "#token X # left\n", "## Token\tX is revoked\n", "\n"];
+            let commented = comments.map(|it| dense.replace(&line, &it.replace('X', token)));
+            for text in commented.into_iter().chain([LIST.replace(&line, "")]) {
+                let found = Tokens::parse(&text).unwrap();
+                assert_eq!((&found.rights, &found.names), (&expected.rights, &expected.names));
+                assert!(found.warnings[0].contains("this permission has no token"), "{text:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn other_comments_end_no_entry() {
+        let text = "token a\n# token of the shop\nread x\n# write y\n# tokens may\nread z";
+        assert_eq!(Tokens::parse(text), Tokens::parse("token a\nread x z"));
+    }
+
+    #[test]
+    fn half_an_entry_grants_nothing_and_gets_a_warning_with_its_line() {
+        for (text, warning) in [
+            ("read orders", "line 1: this permission has no token"),
+            ("\nadmin >\n", "line 2: this permission has no token"),
+            ("token a", "line 1: this token is refused"),
+            ("# the shop\ntoken a\n# read x", "line 2: this token is refused"),
+            ("token a\n# token b\nread x", "line 3: this permission has no token"),
+            ("token a\n \t\nread x", "line 3: this permission has no token"),
+        ] {
+            let tokens = Tokens::parse(text).unwrap();
+            assert!(
+                tokens.rights.is_empty() && tokens.warnings[0].starts_with(warning),
+                "{text:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_invalid_file_keeps_only_the_tokens_whose_lines_remain() {
+        let (old, mut tokens) = (Tokens::parse(LIST).unwrap(), Tokens::parse(LIST).unwrap());
+        assert_eq!(
+            tokens.revoke_missing("Token a # stays\r\nwirte >\r\n# token b\r\n// token c"),
+            2
+        );
+        let a = Tokens::hash("a");
+        assert_eq!((tokens.count(), tokens.rights(&a)), (1, old.rights(&a)));
+        assert_eq!(Tokens::parse("plain one").unwrap().revoke_missing("plain one\nplain two"), 0);
+    }
+
     #[test]
     fn a_likely_mistake_gets_an_error_or_a_warning() {
         for (text, error) in [
             ("grüne-wiese", "ASCII"),
             ("a\0b\0", "ASCII"),
-            ("admin >", "each permission on a line"),
             ("token a read orders.>", "each permission on a line"),
             ("// revoked", "with #"),
             ("token # later\nadmin >", "one word"),

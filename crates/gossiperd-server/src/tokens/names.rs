@@ -1,13 +1,13 @@
 //! The names of tokens.
 //!
-//! A name is a comment below the token's line, `# name: alice`, so that version 0.4 reads the same file. A
+//! A name is a comment below the token's line, `# name: alice`. A
 //! comment never makes a file invalid, so each mistake is a warning, and leaves the token without a name.
 
 use std::collections::HashMap;
 
 use gossiper_net::Author;
 
-use super::{CURLY_QUOTES, Tokens};
+use super::{CURLY_QUOTES, Tokens, ends_entry};
 
 /// A shorter token can be part of a name by chance.
 const UNMISTAKABLE_BYTES: usize = 12;
@@ -31,9 +31,9 @@ pub(super) fn parse(
         let mut tokens = tokens.values();
         tokens.any(|&it| it == name || it.len() >= UNMISTAKABLE_BYTES && name.contains(it))
     };
-    for (at, line) in (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty()) {
+    for (at, line) in (1..).zip(text.lines().map(str::trim)) {
         let mut warn = |why: &str| warnings.push(format!("line {at}: this name is ignored: {why}"));
-        if !line.starts_with('#') {
+        if ends_entry(line, false) || !line.starts_with('#') {
             above = tokens.get(&at).map(|token| Tokens::hash(token));
             if line.find(" #").is_some_and(|start| name_in(&line[start + 1..]).is_some()) {
                 warn("put `# name: …` on a line of its own, right below `token …`");
@@ -63,12 +63,9 @@ mod tests {
 
     #[test]
     fn a_name_means_the_same_however_it_is_typed() {
-        for comment in [
-            "# name: Zoë B",
-            "#Name:Zoë B ",
-            "\t# NAME : “Zoë B”\r",
-            "# ops\n\n# name:\u{a0}'Zoë B'",
-        ] {
+        for comment in
+            ["# name: Zoë B", "#Name:Zoë B ", "\t# NAME : “Zoë B”\r", "# ops\n# name:\u{a0}'Zoë B'"]
+        {
             let text = format!("token b\nread x\ntoken a\n{comment}\nread x\n# the name: of it");
             assert_eq!(name_of_a(&text), (Some("Zoë B".into()), Vec::new()), "{comment:?}");
         }

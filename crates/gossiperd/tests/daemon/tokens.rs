@@ -1,5 +1,6 @@
 //! Tokens with topics and rights.
 
+use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
@@ -64,17 +65,14 @@ fn sighup_replaces_tokens_unless_the_file_is_bad() {
     let mut events = node.api.events("t", None).unwrap();
     cluster.write("cluster.key", "half a secret");
     for (text, reason) in [
-        ("", "the token is empty"),
-        ("token private", "has only one line"),
         ("private\nother", "line 1: expected `token`"),
-        ("# nothing\ntoken private", "line 2: add a permission"),
         ("token private\nread a*", "whole part"),
         ("token private\nread a, b", "with spaces between"),
         ("token private\nread \\>", "single quotes"),
         ("token private\nread a\ntoken private\nread b", "line 3: this token is already"),
-        (&format!("token {TOKEN}\nadmin >"), "reloaded the tokens"),
+        ("", "reloaded the tokens"),
     ] {
-        cluster.write("token", text);
+        cluster.write("token", &format!("{text}\ntoken {TOKEN}\nadmin >"));
         node.reload();
         assert!(node.logged().contains(reason), "{reason}");
         node.api.publish("t", reason);
@@ -137,7 +135,7 @@ fn failed_reloads_and_wrong_tokens_show_in_the_metrics() {
     let is_loaded =
         |file| node.api.metric(&format!("gossiper_last_reload_successful{{file=\"{file}\"}}"));
     assert_eq!(["secrets", "tokens"].map(is_loaded), [1.0, 1.0]);
-    for (text, expected) in [("token a\nwirte >", 0.0), (TOKEN, 1.0)] {
+    for (text, expected) in [(&*format!("token {TOKEN}\nwirte >"), 0.0), (TOKEN, 1.0)] {
         cluster.write("token", text);
         node.reload();
         assert_eq!(["secrets", "tokens"].map(is_loaded), [1.0, expected]);
@@ -150,4 +148,102 @@ fn failed_reloads_and_wrong_tokens_show_in_the_metrics() {
     assert_eq!(refused(), 3.0);
     assert_eq!(node.logged().matches("wrong token").count(), 1);
     assert!(!node.logged().contains("guess"));
+}
+
+const LIST: &str = "token agents\nread site\n\ntoken alice\n# name: alice\nwrite site\nread site\n";
+
+/// The statuses of a read and of a write.
+fn attempts(api: &Api, token: &str) -> [u16; 2] {
+    ["GET /v1/topics/site/keys", "PUT /v1/topics/site/keys/k"].map(|it| status(api, token, it, ""))
+}
+
+#[test]
+fn a_token_without_its_line_is_revoked_and_passes_nothing_on() {
+    let cluster = Cluster::new();
+    cluster.write("token", LIST);
+    let mut node = cluster.node("a", &["--token-file", &cluster.path("token")]);
+    for (text, agents, alice, line) in [
+        (LIST.replace("\ntoken alice", "# token alice"), [200, 403], [401, 401], 5),
+        (LIST.replace("token alice\n", ""), [200, 403], [401, 401], 5),
+        (LIST.replace("token agents\n", ""), [401, 401], [200, 200], 1),
+        ("read site\n".into(), [401, 401], [401, 401], 1),
+    ] {
+        cluster.write("token", LIST);
+        node.reload();
+        assert_eq!(attempts(&node.api, "alice"), [200, 200]);
+        cluster.write("token", &text);
+        let before = node.logged().len();
+        node.reload();
+        let warning = format!("line {line}: this permission has no token");
+        assert!(node.logged()[before..].contains(&warning), "{text:?}");
+        for _ in 0..2 {
+            let found = ["agents", "alice", "read site"].map(|token| attempts(&node.api, token));
+            assert_eq!(found, [agents, alice, [401, 401]], "{text:?}");
+            node.start();
+            node.api.wait_until_ready();
+        }
+    }
+}
+
+#[test]
+fn an_invalid_file_revokes_the_tokens_that_it_lacks_and_an_unreadable_one_none() {
+    let cluster = Cluster::new();
+    let path = cluster.path("token");
+    let utf16 = format!("\u{feff}{LIST}");
+    fs::write(&path, Vec::from_iter(utf16.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
+    let node = cluster.node("a", &["--token-file", &path]);
+    node.api.wait_until_ready();
+    let both = || ["agents", "alice"].map(|token| attempts(&node.api, token));
+    fs::remove_file(&path).unwrap();
+    node.reload();
+    assert_eq!(both(), [[200, 403], [200, 200]]);
+
+    for (bytes, reason, agents) in [
+        (
+            &b"token agents\nadmin >\nwirte x\ntoken new\nadmin >"[..],
+            "line 3: expected",
+            [200, 403],
+        ),
+        (b"# B\xfcro\ntoken agents\nadmin >", "save it as UTF-8", [200, 403]),
+        (b"", "the token is empty", [401, 401]),
+    ] {
+        cluster.write("token", LIST);
+        node.reload();
+        fs::write(&path, bytes).unwrap();
+        node.reload();
+        let log = node.logged();
+        let error = log.lines().rfind(|line| line.contains("old tokens")).unwrap();
+        assert!(error.contains(reason) && error.contains("are revoked"), "{error}");
+        assert_eq!((both(), attempts(&node.api, "new")), ([agents, [401, 401]], [401, 401]));
+    }
+}
+
+#[test]
+fn a_redirected_secret_is_hidden_from_other_users() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let cluster = Cluster::new();
+    for (before, after) in [(0o644, 0o640), (0o666, 0o660), (0o600, 0o600)] {
+        let file = fs::File::create(cluster.path("new.key")).unwrap();
+        file.set_permissions(fs::Permissions::from_mode(before)).unwrap();
+        let mut command = std::process::Command::new(crate::support::GOSSIPERD);
+        assert!(command.arg("secret").stdout(file).status().unwrap().success());
+        let file = fs::metadata(cluster.path("new.key")).unwrap();
+        assert_eq!((file.permissions().mode() & 0o777, file.len()), (after, 65));
+    }
+}
+
+#[test]
+fn a_secret_that_is_commented_out_is_revoked_although_that_makes_the_file_invalid() {
+    let (cluster, other) = (Cluster::new(), Cluster::new());
+    let [new, old] =
+        [&cluster, &other].map(|it| fs::read_to_string(it.path("cluster.key")).unwrap());
+    cluster.write("cluster.key", &format!("{new}{old}"));
+    let a = cluster.node("a", &["--token-file", &cluster.path("token")]);
+    let _b = other.node("b", &["--join", a.address.trim_start_matches("a@")]);
+    a.api.wait_for_members(2);
+    cluster.write("cluster.key", &format!("{new}# {old}"));
+    a.reload();
+    assert!(a.logged().contains("whose lines are gone are revoked (1)"));
+    a.api.wait_for_members(1);
 }
