@@ -21,7 +21,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use gossiper_member::node::past::JOINING;
+use gossiper_member::node::past::{JOINING, lacks_expected_data};
 
 use self::partial::Partial;
 use self::staging::Staging;
@@ -53,8 +53,8 @@ const ATTEMPTS: usize = 100;
 /// # Errors
 ///
 /// If the target exists or its volume is full, if another backup of the folder is running, if the folder is from an
-/// earlier release, or if this user may not read the folder. The backup also fails if the node has never had a cluster's
-/// data, so that a job doesn't replace its good backups with an empty one.
+/// earlier release, or if this user may not read the folder. The backup also fails if the node has seeds, and has never had its
+/// cluster's data, so that a job doesn't replace its good backups with an empty one.
 pub fn backup(folder: impl AsRef<Path>, target: impl AsRef<Path>) -> io::Result<()> {
     link_or_copy(folder.as_ref(), target.as_ref()).map(drop)
 }
@@ -242,10 +242,10 @@ impl Links {
     fn attempt(log: &Path, folder: PathBuf) -> io::Result<Self> {
         folder::create_part(&folder)?;
         let log = disk::Folder::new(log)?;
-        if log.has_note(JOINING)? {
+        if lacks_expected_data(&log.note(JOINING)?) {
             return Err(io::Error::other(
-                "the node has never had a cluster's data, so no backup was made: back up another node, or check \
-                 this node's seeds with `gossiperd members`; a node without seeds has data from its first write on",
+                "the node has never had its cluster's data, so no backup was made: back up another node, or check \
+                 with `gossiperd members` that this node reaches its seeds",
             ));
         }
         let (segments, end) = log.files_in_use()?;

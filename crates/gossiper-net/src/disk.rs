@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-use gossiper_member::store::{Disk, Read, end_of, has_note, is_in_use};
+use gossiper_member::store::{Disk, Read, end_of, is_in_use, note_in};
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::{pwritev, retry_on_intr};
 
@@ -69,14 +69,14 @@ impl Folder {
         Ok((files, end))
     }
 
-    /// Whether the log has a note of this name. A node can use the folder meanwhile.
-    pub(crate) fn has_note(&self, name: &str) -> io::Result<bool> {
+    /// The value of a note, which is empty if the note isn't set. A node can use the folder meanwhile.
+    pub(crate) fn note(&self, name: &str) -> io::Result<bytes::Bytes> {
         for (number, len) in self.list()?.into_iter().rev() {
             if is_in_use(self, number, len)? {
-                return has_note(self, number, len, name);
+                return note_in(self, number, len, name);
             }
         }
-        Ok(false)
+        Ok(bytes::Bytes::new())
     }
 
     /// Says where the node can't write, and what to do.

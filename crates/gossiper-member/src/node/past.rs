@@ -27,15 +27,21 @@ pub(crate) const SPARSE: &str = "sparse";
 /// The note with the latest [format](crate::format::record::FORMAT) of the cluster's messages.
 pub(crate) const REQUIRED: &str = "format";
 
-/// The note that says that the node isn't [proven](super::Status::is_proven) yet. Its number is `NEW` or `SERVING`.
-/// Version 0.7 and earlier take both for `NEW`.
+/// The note that says that the node isn't [proven](super::Status::is_proven) yet. Its number is `NEW`, `SEEDED`, or `SERVING`.
 pub const JOINING: &str = "joining";
 /// The node [is new](super::Status::is_new).
 const NEW: u64 = 1;
 /// The node has stopped making reads wait.
 pub(crate) const SERVING: u64 = 2;
+/// The node is new, and has been given a seed. Only a backup tells this from `NEW`.
+pub(crate) const SEEDED: u64 = 3;
 /// The note that says that all other members have left or were forgotten.
 pub(crate) const LAST_MEMBER: &str = "last member";
+
+/// Whether this value of the note [`JOINING`] says that the node has expected a cluster, and has never had its data.
+pub fn lacks_expected_data(joining: &[u8]) -> bool {
+    !joining.is_empty() && joining != NEW.to_le_bytes()
+}
 
 /// The state of the log at startup.
 #[derive(Debug)]

@@ -30,7 +30,7 @@ use entry::{
 pub use entry::{Span, read};
 use listing::Listing;
 pub use purge::{IsTransient, PURGED_AFTER};
-pub use scan::{end_of, has_note, is_in_use};
+pub use scan::{end_of, is_in_use, note_in};
 use segment::{Active, Count, Sealed};
 
 /// The kind of notes. The store's users have the kinds from 16. A reader skips unknown kinds below

@@ -3,8 +3,10 @@
 use std::io;
 use std::ops::Range;
 
+use bytes::Bytes;
+
 use super::entry::{
-    ENTRY_HEADER, FILE_HEADER, FileHeader, INDEX_HEADER, Shape, TRAILER, checksum, trailer,
+    ENTRY_HEADER, FILE_HEADER, FileHeader, INDEX_HEADER, Shape, TRAILER, checksum, read, trailer,
 };
 use super::{Location, NOTE, Read, is_note};
 
@@ -20,17 +22,17 @@ pub fn end_of(disk: &dyn Read, file: u32, len: u32) -> io::Result<u32> {
     Ok(Scan { disk, header, len, promised: None, take: &mut |_, _, _| () }.run()?.end)
 }
 
-/// Whether a note is set at the end of a file that is in use. Each file begins with all notes.
-pub fn has_note(disk: &dyn Read, file: u32, len: u32, name: &str) -> io::Result<bool> {
+/// The value that a note has at the end of a file that is in use. It is empty if the note isn't set. Each file begins with all notes.
+pub fn note_in(disk: &dyn Read, file: u32, len: u32, name: &str) -> io::Result<Bytes> {
     let header = FileHeader::read(disk, file)?.ok_or(io::ErrorKind::InvalidData)?;
-    let mut is_set = false;
+    let mut last = None;
     let take = &mut |location: Location, shape: Shape, head: &[u8]| {
         if shape.kind == NOTE && head == name.as_bytes() {
-            is_set = location.content_len() as usize > head.len();
+            last = Some(location);
         }
     };
     Scan { disk, header, len, promised: None, take }.run()?;
-    Ok(is_set)
+    last.map_or(Ok(Bytes::new()), |location| Ok(read(disk, location)?.slice(name.len()..)))
 }
 
 /// The entries of a file, as far as they are whole.

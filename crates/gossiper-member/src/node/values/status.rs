@@ -14,7 +14,7 @@ use crate::format::values::Roll;
 use crate::model::bugs::Bug;
 use crate::node::ask::CONNECTS_IN;
 use crate::node::context::Context;
-use crate::node::past::{JOINING, LAST_MEMBER, Past, SERVING};
+use crate::node::past::{JOINING, LAST_MEMBER, Past, SEEDED, SERVING};
 
 /// A node ticks once a second. If it hasn't run for this long, it was frozen and may have missed changes.
 pub(in crate::node) const STALL: Duration = Duration::from_secs(3);
@@ -195,6 +195,9 @@ impl Standing {
         self.founding.set_seeds(seeds);
         if self.founding.joins() > 0 {
             self.enter(cx, phase::after_seed(self.phase));
+            if self.phase.reads() == Reads::Wait {
+                cx.batch.notes.push((JOINING, Bytes::copy_from_slice(&SEEDED.to_le_bytes())));
+            }
         }
     }
 
