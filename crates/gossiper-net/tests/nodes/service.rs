@@ -142,10 +142,14 @@ async fn a_replica_with_a_wrong_secret_is_not_ready() {
 }
 
 #[tokio::test]
-#[ignore = "waits for the 30 seconds after which a node answers reads; .ci/slow runs it"]
-async fn slow_a_replica_with_a_wrong_secret_is_not_ready_when_its_node_reports_a_missing_key() {
+#[ignore = "waits for the 30 seconds after which reads fail; .ci/slow runs it"]
+async fn slow_a_replica_with_a_wrong_secret_is_not_ready_when_its_node_stops_waiting() {
     with_a_wrong_secret(|node| {
-        node.status().has_values && node.topic("config").get("settings").unwrap().is_none()
+        node.status().has_values
+            && node
+                .topic("config")
+                .get("settings")
+                .is_err_and(|error| gossiper_net::NeverCurrent::of(&error).is_some())
     })
     .await;
 }

@@ -1,6 +1,6 @@
 //! A node that joins for the first time doesn't answer "no value" before it knows.
 
-use gossiper_net::{Currency, Update};
+use gossiper_net::{Currency, NeverCurrent, Update};
 
 use super::*;
 
@@ -53,10 +53,16 @@ async fn lists_histories_and_the_removal_of_a_topic_wait_for_the_values() {
 }
 
 #[tokio::test]
-async fn on_a_single_thread_only_asynchronous_reads_wait() {
+async fn on_a_single_thread_asynchronous_reads_wait_and_the_others_fail() {
     let (holder, newcomer) = holder_and_newcomer().await;
     let flags = newcomer.gossiper.topic("flags");
-    assert_eq!(flags.get("kill").unwrap(), None);
+    let errors = [
+        flags.get("kill").unwrap_err(),
+        flags.entries("").next().unwrap().unwrap_err(),
+        flags.key_history("kill", None).next().unwrap().unwrap_err(),
+        flags.export("").unwrap_err(),
+    ];
+    assert!(errors.iter().all(|error| NeverCurrent::of(error).is_some()), "{errors:?}");
     assert!(!newcomer.gossiper.status().has_been_current);
     let (mut latest, mut statuses) = (flags.latest(), newcomer.gossiper.statuses());
     assert!(timeout(Duration::from_millis(100), latest.next()).await.is_err());

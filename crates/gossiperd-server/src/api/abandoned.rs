@@ -24,7 +24,10 @@ const CLOSE_DELAY_MAX: Duration = Duration::from_millis(250);
 static DROPPED: LazyLock<Warning> = LazyLock::new(Warning::default);
 
 /// Call this right before storing a change that has an idempotency key.
-pub(super) async fn require_client(gossiper: &Gossiper, exchange: &Exchange) -> Result<(), Refusal> {
+pub(super) async fn require_client(
+    gossiper: &Gossiper,
+    exchange: &Exchange,
+) -> Result<(), Refusal> {
     if gossiper.status().state != Currency::CaughtUp {
         // The writes of a healthy node shouldn't pay for the size of this future.
         Box::pin(sleep(CLOSE_DELAY_MAX)).await;

@@ -158,8 +158,7 @@ struct Change {
 
 impl Change {
     fn parse(json: &[u8]) -> Result<Self, String> {
-        let mut line: KeyChange =
-            object::parse(json, PAYLOADS)?;
+        let mut line: KeyChange = object::parse(json, PAYLOADS)?;
         let expected = match (&line.if_match, line.if_absent) {
             (None, is_absent) => is_absent.then_some(None),
             (Some(id), false) => Some(Some(id.parse().map_err(|_| "if_match isn't an id")?)),

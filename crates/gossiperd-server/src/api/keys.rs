@@ -89,9 +89,7 @@ pub(super) async fn remove(
         None => edit.remove().await,
     };
     match removed {
-        Ok(sent) => {
-            answer(&gossiper, sent.id(), Some((topic, key)), wait, StatusCode::OK).await
-        }
+        Ok(sent) => answer(&gossiper, sent.id(), Some((topic, key)), wait, StatusCode::OK).await,
         Err(error) => refuse(error),
     }
 }

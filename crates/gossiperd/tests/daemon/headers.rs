@@ -57,6 +57,26 @@ fn gzip_is_decompressed_within_the_limits() {
 }
 
 #[test]
+fn gzip_that_takes_work_without_yielding_bytes_is_refused() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let (empty, batch) = (gzip(b""), "POST /v1/topics/t/batch");
+    // A member has a header of 10 bytes. This block is stored, empty, and not the last one.
+    let empty_blocks =
+        [&empty[..10], &[0, 0, 0, 0xff, 0xff].repeat(200_000), &empty[10..]].concat();
+    for (expected, request, body) in [
+        ("more than 10000 gzip members", batch, empty.repeat(100_000)),
+        ("more than 10000 gzip members", batch, gzip(&[b'x'; 50]).repeat(10_001)),
+        ("mostly padding", batch, empty_blocks),
+        ("201 Created", batch, gzip(b"a member for each line\n").repeat(10_000)),
+        ("200 OK", "PUT /v1/topics/t/keys/empty", empty.clone()),
+    ] {
+        let response = exchange(&node.api, request, GZIP, &body);
+        assert!(response.contains(expected), "{expected}: {response:.300}");
+    }
+}
+
+#[test]
 fn a_header_that_cannot_be_honored_is_refused() {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);

@@ -283,3 +283,31 @@ fn large_values_that_are_read_from_disk_do_not_pile_up_in_the_allocator() {
         assert!(resident() < before + 20 * MIB, "from {before} to {} bytes", resident());
     }
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn an_invalid_body_takes_about_as_much_memory_as_a_valid_one() {
+    let cluster = Cluster::new();
+    let peak_after = |name, status, request: &str, body: &str| {
+        let node = cluster.node(name, &[]);
+        assert!(node.api.expect(status, request, body).to_string().len() < 2_000);
+        let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
+        peak.unwrap().trim().parse::<usize>().unwrap() << 10
+    };
+    let keys = "POST /v1/topics/t/keys";
+    let line = |key| format!("{{\"key\":\"{key}\",\"payload\":\"{}\"}}\n", "x".repeat(MIB));
+    let valid = peak_after("a", 200, keys, &String::from_iter((0..15).map(line)));
+    // An error message would take six bytes for each of these.
+    let with_long = |json: &str, bytes| json.replace("LONG", &"\x7f".repeat(bytes));
+    for (name, request, json, bytes) in [
+        ("b", keys, r#""LONG""#, 15 * MIB),
+        ("c", keys, r#"{"key":"k","removed":"LONG"}"#, 15 * MIB),
+        ("d", &format!("{keys}?verify=true&reach=1"), r#"{"version":"LONG"}"#, 15 * MIB),
+        ("e", "POST /v1/readers/r", r#""LONG""#, MIB / 2),
+        ("f", "POST /v1/readers/r", r#"{"position":"LONG"}"#, MIB / 2),
+    ] {
+        let invalid = peak_after(name, 400, request, &with_long(json, bytes));
+        assert!(invalid < valid + 16 * MIB, "{json}: {invalid} bytes instead of {valid}");
+    }
+}

@@ -1,5 +1,7 @@
 //! Batches, and requests that are repeated.
 
+pub(crate) mod abandoned;
+
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Command, Stdio};
 use std::thread;

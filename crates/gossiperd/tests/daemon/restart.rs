@@ -154,3 +154,47 @@ fn a_node_goes_on_if_the_reader_of_its_log_is_stuck() {
     b.start();
     assert!(log.lines().next().unwrap().unwrap().contains("lines were dropped"));
 }
+
+#[test]
+fn a_stop_answers_a_wait_for_other_nodes_with_503_and_ends_in_time() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(2, &[]);
+    let api = nodes[0].api.clone();
+    std::thread::scope(|scope| {
+        for (request, body) in [
+            ("POST /v1/topics/t/messages", "tea"),
+            ("POST /v1/topics/t/batch", "coffee"),
+            ("PUT /v1/topics/t/keys/a", "on"),
+            ("POST /v1/topics/t/keys", r#"{"key":"b","payload":"on"}"#),
+        ] {
+            let api = &api;
+            scope.spawn(move || {
+                let answer = api.expect(503, &format!("{request}?reach=3&timeout=1h"), body);
+                assert!(answer.to_string().contains("has stored the write"), "{answer}");
+            });
+        }
+        wait_until("the writes are stored", || nodes[1].api.payloads("t").len() == 4);
+        nodes[0].stop();
+    });
+}
+
+#[test]
+fn a_stop_answers_no_replicated_write_with_202() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(2, &[]);
+    let api = nodes[0].api.clone();
+    std::thread::scope(|scope| {
+        for writer in 0..8 {
+            let (api, request) =
+                (&api, format!("PUT /v1/topics/t/keys/{writer}?reach=2&timeout=1h"));
+            scope.spawn(move || {
+                // After the stop, the connection fails.
+                while let Ok((status, body)) = api.call(&request, "on") {
+                    assert!(matches!(status, 200 | 503), "{status}: {body}");
+                }
+            });
+        }
+        wait_until("the writers are busy", || nodes[1].api.payloads("t").len() > 50);
+        nodes[0].stop();
+    });
+}

@@ -1,5 +1,7 @@
 //! Empty nodes become current only through a member that has been current, or once all their seeds have answered.
 
+mod never_current;
+
 use std::net::UdpSocket;
 
 use crate::addresses::{isolated, shell};
@@ -66,7 +68,7 @@ fn empty_nodes_wait_for_the_seed_with_the_data_and_say_so() {
 fn slow_only_a_restart_without_the_silent_seed_ends_the_wait() {
     let (cluster, (_socket, silent)) = (Cluster::new(), silent_seed());
     let mut d = cluster.node("d", &["--join", &silent]);
-    assert_eq!(d.api.call(&format!("GET {FLAG}"), "").unwrap().0, 404);
+    assert_eq!(d.api.call(&format!("GET {FLAG}"), "").unwrap().0, 503);
     d.api.expect(200, &format!("PUT {FLAG}"), "on");
     d.stop();
     d.start();
@@ -76,8 +78,8 @@ fn slow_only_a_restart_without_the_silent_seed_ends_the_wait() {
     d.stop();
     let earlier = d.logged().len();
     d.start();
-    wait_until("d is ready", || d.logged()[earlier..].contains("ready, and"));
-    assert!(!d.logged().contains("ready, and caught up"), "{}", d.logged());
+    wait_until("d has started", || d.logged()[earlier..].contains("started, but /readyz fails"));
+    assert!(!d.logged().contains("ready, and"), "{}", d.logged());
 
     d.stop();
     d.set_flag("--join", Some(host(&e)));

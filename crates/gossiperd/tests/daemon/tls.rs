@@ -11,8 +11,9 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
+use crate::once::abandoned::while_frozen;
 use crate::skip;
-use crate::support::{Cluster, Node, PATIENCE, TOKEN, error_of};
+use crate::support::{Cluster, Node, PATIENCE, TOKEN, error_of, wait_until};
 
 const DAY: u64 = 24 * 3_600;
 
@@ -337,4 +338,59 @@ async fn an_upload_without_memory_is_refused_and_its_connection_goes_on() {
     assert_eq!(metric(&client, &url, "gossiper_http_memory_refusals_total").await, 1);
     let page = client.get(format!("{url}/v1/topics/t/messages")).send().await.unwrap();
     assert_eq!(page.text().await.unwrap().matches(r#""payload""#).count(), 1);
+}
+
+#[test]
+fn a_change_that_its_client_has_abandoned_is_dropped() {
+    if !skip::has_programs(&["openssl"]) {
+        return;
+    }
+    let cluster = Cluster::new();
+    certify(&cluster, "tls", "ed25519", 1);
+    let node = node(&cluster, &[]);
+    let mut connection = Http2::connect(&cluster, &node);
+    // In HPACK, 0x88 is the status 200, and 0x8d is 404.
+    assert_eq!(connection.exchange(&head(1, "GET", "/v1/topics", END_STREAM), 1).unwrap()[0], 0x88);
+    while_frozen(&node, || {
+        let fields =
+            [&head(3, "PUT", "/v1/topics/t/keys/k", 0)[9..], b"\0\x0fidempotency-key\x011"];
+        let put = frame(HEADERS, END_HEADERS, 3, &fields.concat());
+        connection.0.write_all(&[put, frame(DATA, END_STREAM, 3, b"on")].concat()).unwrap();
+        connection.0.sock.shutdown(std::net::Shutdown::Write).unwrap();
+    });
+    let mut rest = Vec::new();
+    wait_until("the node has closed the connection", || {
+        connection.0.sock.read_to_end(&mut rest).is_ok()
+    });
+    let mut connection = Http2::connect(&cluster, &node);
+    // This write is stored after the abandoned one would have been.
+    let later = head(1, "PUT", "/v1/topics/t/keys/later", END_STREAM);
+    assert_eq!(connection.exchange(&later, 1).unwrap()[0], 0x88);
+    let read = head(3, "GET", "/v1/topics/t/keys/k", END_STREAM);
+    assert_eq!(connection.exchange(&read, 3).unwrap()[0], 0x8d);
+}
+
+#[tokio::test]
+async fn a_certificate_may_be_utf16_or_follow_other_bytes_but_not_be_der() {
+    if !skip::has_programs(&["openssl"]) {
+        return;
+    }
+    let cluster = Cluster::new();
+    certify(&cluster, "new", "ed25519", 1);
+    install(&cluster, "new", "new");
+    let read = |name| fs::read_to_string(cluster.path(name)).unwrap();
+    let key = format!("\u{feff}{}", read("new.key").replace('\n', "\r\n"));
+    let key = Vec::from_iter(key.encode_utf16().flat_map(u16::to_le_bytes));
+    fs::write(cluster.path("tls.key"), key).unwrap();
+    let chain = [b"friendlyName: B\xfcro\n", read("new.crt").as_bytes()].concat();
+    fs::write(cluster.path("tls.crt"), chain).unwrap();
+    let node = node(&cluster, &["--token-file", &cluster.path("token")]);
+    let client = trusting(&cluster, "new").build().unwrap();
+    let answer = client.get(format!("https://{}/v1/topics", node.api.0)).bearer_auth(TOKEN);
+    assert_eq!(answer.send().await.unwrap().status(), 200);
+
+    let der = CertificateDer::from_pem_file(cluster.path("new.crt")).unwrap();
+    fs::write(cluster.path("tls.crt"), der).unwrap();
+    node.reload();
+    assert!(node.logged().contains("convert DER or PKCS #12 with openssl"));
 }
