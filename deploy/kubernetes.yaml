@@ -73,8 +73,8 @@ spec:
           image: registry.example/gossiperd:0.14.0
           args: [serve, --token-file, /etc/gossiper/tokens]
           env:
-            # Empty pods bootstrap a cluster only when all of these have answered. The Service's own name wouldn't do, because
-            # it leaves out a pending pod, whose volume may have the data. With fewer replicas, name only those.
+            # Empty pods bootstrap a cluster, and become ready, only when all of these have answered. The Service's own name
+            # wouldn't do, because it leaves out a pending pod, whose volume may have the data. With fewer replicas, name only those.
             # Replace a lost seed with a running member. Remove a seed only if another running member with the data
             # remains in the list, or to bootstrap a new cluster.
             - name: GOSSIPERD_JOIN
