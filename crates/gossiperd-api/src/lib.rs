@@ -21,6 +21,7 @@ pub mod cluster;
 mod error;
 pub mod event;
 mod message;
+pub mod private_keys;
 mod reach;
 pub mod request;
 pub mod rollout;

@@ -1,4 +1,4 @@
-// Keeps private keys out of diffs and lists, by the rule of the commands' `diff/private_keys.rs`.
+// Keeps private keys out of diffs and lists, by the rule of `private_keys.rs` in gossiperd-api.
 
 const KEY_BEGIN = /-----BEGIN [^\n]{0,40}?PRIVATE KEY(?: BLOCK)?-----/;
 const KEY_END = /-----END [^\n]{0,40}?PRIVATE KEY(?: BLOCK)?-----/;

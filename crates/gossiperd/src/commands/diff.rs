@@ -1,14 +1,12 @@
 //! Shows how two values differ.
 
-mod private_keys;
-
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use gossiperd_client::escape;
 use similar::{ChangeTag, TextDiff};
 
-pub(super) use self::private_keys::hide_private_keys;
+pub(super) use gossiperd_api::private_keys::hide_private_keys;
 
 /// After this time, the rest of a diff is still right, but may be longer than it has to be.
 const SEARCH_TIME: Duration = Duration::from_secs(1);

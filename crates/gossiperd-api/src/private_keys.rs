@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use gossiperd_api::rollout::change::hash;
+use crate::rollout::change::hash;
 
 /// A boundary ends like this for every kind of private key, such as `RSA`, `OPENSSH`, `ENCRYPTED`, and `PGP`.
 const ENDINGS: [&[u8]; 2] = [b"PRIVATE KEY-----", b"PRIVATE KEY BLOCK-----"];
@@ -13,7 +13,7 @@ const KIND_MAX: usize = 40;
 /// Replaces each PEM private key (RFC 7468) with a few digits of its hash, so that a diff still shows whether the key
 /// has changed. A key can stand anywhere in a value, as in a JSON string. If one of its two boundaries is missing,
 /// the key reaches to that end of the value, or to the previous key.
-pub(in crate::commands) fn hide_private_keys(mut rest: &[u8]) -> Vec<u8> {
+pub fn hide_private_keys(mut rest: &[u8]) -> Vec<u8> {
     let mut shown = Vec::new();
     loop {
         let end = boundary(rest, b"-----END ").map(|it| it.end);
