@@ -1,7 +1,9 @@
-//! Keeps private keys out of diffs and lists of changes, which end up in the logs of pipelines. The dashboard has
-//! the same rule in `page/secrets.js`.
+//! Recognizes private keys in values. The commands keep them out of diffs and lists of changes, which end up in the logs of
+//! pipelines, and the agent lets only the owner read their files. The dashboard has the same rule in `page/secrets.js`.
 
 use std::ops::Range;
+
+use memchr::memmem;
 
 use crate::rollout::change::hash;
 
@@ -10,7 +12,12 @@ const ENDINGS: [&[u8]; 2] = [b"PRIVATE KEY-----", b"PRIVATE KEY BLOCK-----"];
 /// The kind of a key has at most this many bytes.
 const KIND_MAX: usize = 40;
 
-/// Replaces each PEM private key (RFC 7468) with a few digits of its hash, so that a diff still shows whether the key
+/// Whether a PEM private key (RFC 7468) begins anywhere in a value, also in a JSON string.
+pub fn has_private_key(value: &[u8]) -> bool {
+    boundary(value, b"-----BEGIN ").is_some()
+}
+
+/// Replaces each PEM private key with a few digits of its hash, so that a diff still shows whether the key
 /// has changed. A key can stand anywhere in a value, as in a JSON string. If one of its two boundaries is missing,
 /// the key reaches to that end of the value, or to the previous key.
 pub fn hide_private_keys(mut rest: &[u8]) -> Vec<u8> {
@@ -44,8 +51,8 @@ fn hide_dumps(text: &[u8]) -> Vec<u8> {
 
 /// The first boundary of a private key that begins with these bytes.
 fn boundary(text: &[u8], opening: &[u8]) -> Option<Range<usize>> {
-    (0..text.len()).find_map(|start| {
-        let label = text[start..].strip_prefix(opening)?;
+    memmem::find_iter(text, opening).find_map(|start| {
+        let label = &text[start + opening.len()..];
         let kind = label.iter().take(KIND_MAX).take_while(|it| **it != b'\n').count();
         let length = (0..=kind).find_map(|at| {
             Some(at + ENDINGS.iter().find(|it| label[at..].starts_with(it))?.len())

@@ -57,7 +57,7 @@ pub(crate) struct SyncArgs {
     pub(crate) take_over: bool,
 
     /// The mode of the agent's files, such as 640; by default, a file keeps its permissions, and a new one
-    /// gets 644 less the umask, or its folder's default ACL
+    /// gets 644 less the umask, or its folder's default ACL, but 600 if it has a PEM private key
     #[arg(long, value_name = "OCTAL", value_parser = mode)]
     pub(crate) mode: Option<u32>,
 

@@ -280,3 +280,25 @@ fn the_state_moves_to_its_own_folder_and_still_owns_the_files() {
     assert_eq!(it.apply(&["a=3"]), NONE);
     assert_eq!(it.files(), ["a=3", "b=1"]);
 }
+
+#[test]
+fn only_the_owner_may_read_a_new_private_key_unless_there_is_a_mode() {
+    const KEY: &str = "-----BEGIN EC PRIVATE KEY-----\nAAAA\n-----END EC PRIVATE KEY-----\n";
+    let mut it = Machine::new();
+    let key = |name: &str| format!("{name}={KEY}");
+    let json = format!(r#"account.json={{"key":{KEY:?}}}"#);
+    it.apply(&[&key("a"), &key("d/b"), &json, "plain=-----BEGIN PUBLIC KEY-----"]);
+    assert_eq!(["a", "d/b", "account.json"].map(|key| mode(&it, key)), [0o600; 3]);
+    fs::write(it.path("../usual"), "").unwrap();
+    assert_eq!(mode(&it, "plain"), mode(&it, "../usual") & 0o644);
+
+    // The operator has let the service's group read this key.
+    chmod(&it, "a", 0o640);
+    assert_eq!(it.apply(&[&(key("a") + "renewed")]), NONE);
+    assert_eq!(it.apply(&["a=bad"]), ["a"]);
+    assert_eq!(mode(&it, "a"), 0o640);
+
+    it.restart(false, Some(0o644));
+    it.apply(&[&key("c")]);
+    assert_eq!(mode(&it, "c"), 0o644);
+}
