@@ -32,8 +32,12 @@ pub(super) struct Access {
 
 impl Access {
     pub(super) fn of(file: &File) -> io::Result<Self> {
+        Self::without(&NOT_CARRIED, file)
+    }
+
+    fn without(left_out: &[&str], file: &File) -> io::Result<Self> {
         let (metadata, mut attributes) = (file.metadata()?, BTreeMap::new());
-        for name in names(file)?.into_iter().filter(|it| !NOT_CARRIED.contains(&&**it)) {
+        for name in names(file)?.into_iter().filter(|it| !left_out.contains(&&**it)) {
             match sized(|buffer| fgetxattr(file, &name, buffer)) {
                 Ok(value) => _ = attributes.insert(name, BASE64_STANDARD.encode(value)),
                 Err(error) if controls_access(&name) => return Err(error.into()),
@@ -41,6 +45,19 @@ impl Access {
             }
         }
         Ok(Self { uid: metadata.uid(), gid: metadata.gid(), mode: metadata.mode(), attributes })
+    }
+
+    /// Gives a copy all of its original's access, also the privileges that new contents don't get. Returns whether the
+    /// agent had the right to do so.
+    pub(super) fn duplicate(original: &File, copy: &File) -> io::Result<bool> {
+        let access = Self::without(&[], original)?;
+        access.apply(copy)?;
+        let owner = copy.metadata()?;
+        if (owner.uid(), owner.gid()) != (access.uid, access.gid) {
+            return Ok(false);
+        }
+        copy.set_permissions(Permissions::from_mode(access.mode & 0o7777))?;
+        Ok(Self::of(copy)? == Self::of(original)?)
     }
 
     pub(super) fn is_of_folder(&self) -> bool {

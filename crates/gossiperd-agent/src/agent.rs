@@ -396,7 +396,10 @@ impl Rounds {
         let awaits_files = settings.ready_when_filled && folder.meta().is_unfilled;
         if !awaits_files && (retries_until.is_none() || fates.retry_at.is_none()) {
             (self.phase, *retries_until) = (Phase::Ready, None);
-            port.tell(Notice::Ready);
+            // A single sync runs before the service starts, as in an entrypoint, so its notification would stand for the service's.
+            if !settings.once {
+                port.tell(Notice::Ready);
+            }
             *starts_until = port.now() + settings.start_grace;
             if let Some(rollout) = &mut self.rollout {
                 rollout.trial.allow_start(*starts_until);

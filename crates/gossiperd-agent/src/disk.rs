@@ -74,11 +74,11 @@ pub(super) trait Disk: Send {
     /// The contents of a key's file.
     fn read(&self, key: &str) -> io::Result<Vec<u8>>;
 
-    /// Gives a private file the present time, if the agent may. A program that has read an unchecked file
-    /// may only read it again if it looks newer.
-    fn touch_private(&self, name: &str);
+    /// Copies a backup to another private name, with its owner, mode, and attributes. Returns `None` if no copy can take
+    /// its place, because it is a symbolic link, or has an owner that the agent can't give to a file.
+    fn copy_backup(&self, backup: &str, copy: &str) -> io::Result<Option<Unsynced>>;
 
-    /// Moves a private file to a key's path.
+    /// Moves a private file to a key's path, where it looks newer than the file that it replaces.
     fn place(&self, private: &str, key: &str) -> io::Result<()>;
 
     fn delete(&self, key: &str) -> io::Result<()>;

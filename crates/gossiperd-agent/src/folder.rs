@@ -7,7 +7,7 @@
 //!    `--health`, it also keeps copies of the replaced files. A copy gets its name only after its sync.
 //! 2. It writes the journal, and syncs it.
 //! 3. It renames the new files into place, deletes the removed ones, and runs the check. If the check fails, it
-//!    puts the backups back.
+//!    puts copies of the backups back.
 //! 4. It syncs each folder on the changed paths once.
 //! 5. It empties the journal with one atomic write, which commits the change or ends the rollback.
 //! 6. It runs the reload, and reports.
@@ -20,6 +20,7 @@ mod copies;
 mod manifest;
 mod modes;
 mod patrol;
+mod rollback;
 mod state;
 mod store;
 
@@ -33,8 +34,8 @@ pub(super) use self::manifest::Diff;
 use self::manifest::Manifest;
 pub(super) use self::modes::ModeOutcome;
 use self::patrol::Patrol;
-pub(super) use self::state::{Bar, Meta, Record, Records, RejectedBatch};
 use self::state::{Edit, State, Undo};
+pub(super) use self::state::{Bar, Meta, Record, Records, RejectedBatch};
 use self::store::Store;
 use super::access::Access;
 use super::disk::Disk;
@@ -322,16 +323,17 @@ impl Folder {
         let records = records.chain(settled.clone()).map(|(key, it)| (key, Some(it))).collect();
         let mut unloaded = Vec::from_iter(steps.iter().map(|it| it.key.into()));
         unloaded.extend(self.changed_by_hand(settled).cloned());
+        self.sync_journal_folders()?;
         self.close_journal(records, unloaded)
     }
 
     /// Empties the journal, and with the same atomic write, stores these records and the keys that need a reload.
+    /// The journal's folders must be on disk.
     fn close_journal(
         &mut self,
         records: BTreeMap<String, Option<Record>>,
         unloaded: Vec<String>,
     ) -> io::Result<()> {
-        self.sync_journal_folders()?;
         let edit = self.edit_of(|meta| {
             meta.journal.clear();
             meta.unloaded.extend(unloaded);
@@ -365,28 +367,6 @@ impl Folder {
         }
     }
 
-    /// Rolls back what isn't committed, and deletes the temporary files. A file that someone has edited
-    /// since the transaction stays.
-    fn recover(&mut self) -> io::Result<()> {
-        if !self.state.meta.journal.is_empty() {
-            for undo in self.state.meta.journal.iter().filter(|undo| !undo.has_backup) {
-                if self.is_as_written(undo)? {
-                    self.tree.delete(&undo.key).map_err(about(&undo.key))?;
-                }
-            }
-            self.delete_empty_folders();
-            for (number, undo) in self.state.meta.journal.iter().enumerate() {
-                let backup = format!("{OLD}{number}");
-                if self.tree.has_private(&backup)? && self.is_as_written(undo)? {
-                    self.tree.touch_private(&backup);
-                    self.place(&backup, &undo.key).map_err(about(&undo.key))?;
-                }
-            }
-            self.close_journal(BTreeMap::new(), Vec::new())?;
-        }
-        self.tree.clear_private(&|name| name.starts_with(NEW) || name.starts_with(OLD))
-    }
-
     /// The agent's own subfolders that contain a file of the journal.
     fn affected_folders(&self) -> BTreeSet<&str> {
         let all = self.state.meta.journal.iter().flat_map(|undo| ancestors(&undo.key));
@@ -397,12 +377,6 @@ impl Folder {
     fn vanished<'a>(&self, folders: impl IntoIterator<Item = &'a str>) -> BTreeMap<String, bool> {
         let is_gone = |folder: &&str| !self.tree.look(folder).is_ok_and(|it| it == Found::Folder);
         folders.into_iter().filter(is_gone).map(|folder| (folder.into(), false)).collect()
-    }
-
-    /// Whether a path has what its step has put there.
-    fn is_as_written(&self, undo: &Undo) -> io::Result<bool> {
-        let written = undo.new_hash.clone().map_or(Found::Nothing, Found::File);
-        Ok(self.tree.look(&undo.key).map_err(about(&undo.key))? == written)
     }
 
     fn delete_empty_folders(&self) {

@@ -38,6 +38,7 @@ const FOLDER: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::C
 /// Opening a named pipe would wait for a writer.
 const FILE: OFlags = OFlags::NOFOLLOW.union(OFlags::NONBLOCK).union(OFlags::CLOEXEC);
 const NEW_FILE: OFlags = FILE.union(OFlags::WRONLY).union(OFlags::CREATE).union(OFlags::EXCL);
+const NOW: Timespec = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
 
 /// The thing at a key's path.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -156,6 +157,24 @@ impl Tree {
     fn create_private(&self, name: &str, mode: RawMode) -> io::Result<File> {
         Ok(openat(&self.private, name, NEW_FILE, Mode::from_raw_mode(mode))?.into())
     }
+
+    /// Gives a private file the present time, but at least a later whole second than the file that it will replace. Many
+    /// programs take a file with the same size and second for unchanged: Python then runs the bytecode of the replaced file,
+    /// and nginx sends the same `ETag`.
+    fn make_newer(&self, name: &str, replaced: Option<Stat>) -> io::Result<()> {
+        let set_time = |last_modification| {
+            let times = Timestamps { last_access: NOW, last_modification };
+            utimensat(&self.private, name, &times, AtFlags::SYMLINK_NOFOLLOW)
+        };
+        // The file system's clock counts, and on NFS, that is the server's.
+        set_time(NOW)?;
+        if let Some(replaced) = replaced
+            && statat(&self.private, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mtime <= replaced.st_mtime
+        {
+            set_time(Timespec { tv_sec: replaced.st_mtime.saturating_add(1), tv_nsec: 0 })?;
+        }
+        Ok(())
+    }
 }
 
 impl Disk for Tree {
@@ -272,14 +291,21 @@ impl Disk for Tree {
         read(self.open_file(key)?.take(VALUE_MAX))
     }
 
-    fn touch_private(&self, name: &str) {
-        let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
-        let times = Timestamps { last_access: now, last_modification: now };
-        _ = utimensat(&self.private, name, &times, AtFlags::SYMLINK_NOFOLLOW);
+    fn copy_backup(&self, backup: &str, copy: &str) -> io::Result<Option<Unsynced>> {
+        let mut original = match openat(&self.private, backup, FILE, Mode::empty()) {
+            Err(Errno::LOOP) => return Ok(None),
+            opened => File::from(opened?),
+        };
+        let mut file = self.create_private(copy, 0o600)?;
+        io::copy(&mut original, &mut file)?;
+        Ok(Access::duplicate(&original, &file)?.then(|| file.into()))
     }
 
     fn place(&self, private: &str, key: &str) -> io::Result<()> {
         let (folder, name) = self.parent(key, true)?;
+        let replaced = statat(&folder, name, AtFlags::SYMLINK_NOFOLLOW).ok();
+        // The agent may lack the right to change the time of another user's file.
+        _ = self.make_newer(private, replaced);
         Ok(renameat(&self.private, private, folder, name)?)
     }
 

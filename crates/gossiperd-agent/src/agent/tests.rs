@@ -3,6 +3,7 @@
 mod access;
 mod costs;
 mod host;
+mod restoring;
 mod rollouts;
 
 use std::fs::{self, Permissions};
@@ -374,4 +375,15 @@ fn a_hook_that_hangs_is_killed_and_its_output_is_bounded() {
         .run(Hook::Check)
         .unwrap_err();
     assert!(error.len() < 1_100 && error.ends_with("100000\nwhy"), "{error}");
+}
+
+#[test]
+fn a_single_sync_tells_systemd_nothing() {
+    for once in [true, false] {
+        let mut it = Machine::new();
+        (it.settings.once, it.source.is_caught_up) = (once, true);
+        it.restart(false, None);
+        assert_eq!((it.apply(&["a=1"]).len(), it.hooks()), (0, "check reload".into()));
+        assert_eq!(it.agent.unwrap().events.contains(&"Ready".into()), !once);
+    }
 }

@@ -92,7 +92,10 @@ impl Disk for Memory {
         Ok(self.contents().files[key].clone().into())
     }
 
-    fn touch_private(&self, _: &str) {}
+    fn copy_backup(&self, backup: &str, copy: &str) -> io::Result<Option<Unsynced>> {
+        let bytes = self.read_private(backup)?.ok_or(io::ErrorKind::NotFound)?;
+        self.draft_private(copy, &bytes).map(Some)
+    }
 
     fn place(&self, private: &str, key: &str) -> io::Result<()> {
         let bytes = self.contents().private.remove(private).ok_or(io::ErrorKind::NotFound)?;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
 use super::modes::{forget_flag, mode_of, sync_with_chmod};
 use super::*;
@@ -224,6 +224,31 @@ fn end_trace(cluster: &Cluster, agent: &mut Agent) -> String {
     let is_end = |line: &str| line.split_whitespace().take(2).eq([id.as_str(), "+++"]);
     wait_until("strace has ended", || trace().lines().any(is_end));
     trace()
+}
+
+#[test]
+fn a_rollback_without_space_for_a_copy_renames_the_backup() {
+    if !can_trace() {
+        return;
+    }
+    let cluster = Cluster::new();
+    let (node, folder) = (cluster.node("a", &[]), folder_of(&cluster));
+    let (site, copy) = (folder.join("site"), folder.join(PRIVATE).join("copy-0"));
+    let sync_once = |mut command: Command, check: &str| {
+        command.args(["sync", "t", &cluster.path("web"), "--once", "--timeout=2m", check]);
+        command.args(["--url", &node.api.url()]).output().unwrap().status.success()
+    };
+    set(&node, "site", "good");
+    assert!(sync_once(Command::new(GOSSIPERD), "--check=true"));
+    set(&node, "site", "bad");
+    for failure in ["--inject=copy_file_range:error=ENOSPC", "--inject=fsync:error=ENOSPC"] {
+        let original = File::open(&site).unwrap();
+        let full = strace(&cluster, &[failure, "-P", copy.to_str().unwrap()]);
+        assert!(!sync_once(full, "--check=false"));
+        assert_eq!(fs::read_to_string(&site).unwrap(), "good");
+        assert_eq!(original.metadata().unwrap().nlink(), 1, "{failure}");
+        assert!(!copy.exists());
+    }
 }
 
 #[test]
