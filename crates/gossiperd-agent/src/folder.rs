@@ -20,6 +20,7 @@ mod copies;
 mod manifest;
 mod modes;
 mod patrol;
+mod released;
 mod rollback;
 mod state;
 mod store;
@@ -35,7 +36,7 @@ use self::manifest::Manifest;
 pub(super) use self::modes::ModeOutcome;
 use self::patrol::Patrol;
 use self::state::{Edit, State, Undo};
-pub(super) use self::state::{Bar, Meta, Record, Records, RejectedBatch};
+pub(super) use self::state::{Meta, Record, Records, RejectedBatch};
 use self::store::Store;
 use super::access::Access;
 use super::disk::Disk;
@@ -104,6 +105,7 @@ impl Folder {
         let are_modes_unsaved = state.take_mode_flag(tree.mode_flag());
         let mut folder =
             Self { tree, state, store, manifest, patrol: Patrol::default(), are_modes_unsaved };
+        folder.upgrade_released_state();
         folder.recover()?;
         let folders = folder.vanished(folder.state.folders.iter().map(String::as_str));
         folder.edit(Edit { folders, ..Edit::default() })?;

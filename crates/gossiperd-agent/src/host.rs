@@ -9,11 +9,10 @@ use gossiperd_api::answer::Revisions;
 use gossiperd_api::rollout::change::Changes;
 use gossiperd_api::rollout::stage::SetId;
 use gossiperd_client::agents::departures;
-use gossiperd_client::remote::{NodeState, Remote, refusal};
+use gossiperd_client::remote::{NodeState, Remote};
 use gossiperd_client::revisions::{change, each_file, fetch_history, fetch_revisions};
 use gossiperd_client::{Target, note};
 use gossiperd_process::service;
-use reqwest::StatusCode;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::spawn_blocking;
@@ -196,11 +195,7 @@ fn has_any(kept: &Revisions, stage: &str) -> bool {
 }
 
 async fn fetch_kept(node: &Remote, topic: &str, stage: &str) -> Result<Revisions, Failure> {
-    let kept = match fetch_revisions(node, topic).await {
-        // Releases up to 0.5.0 keep no revisions.
-        Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => Revisions::default(),
-        kept => kept?,
-    };
+    let kept = fetch_revisions(node, topic).await?;
     // A node that has replaced another one can have the topic before it has the revisions.
     if let Some(status) =
         node.status().filter(|it| !it.is_caught_up() && it.state != NodeState::Isolated)

@@ -18,12 +18,14 @@ use super::Fates;
 use super::batches::Setback;
 use super::decision::{Decision, Situation, Standing, decide};
 use super::port::Hook;
-use super::rollout::{GONE_BACK, Rollout};
+use super::rollout::Rollout;
 use super::service::{AWAITS_SURVIVOR, Service};
 use super::topic::Topic;
 use crate::folder::{Diff, Folder, Records};
 use crate::plan::Plan;
 use crate::stage::Wanted;
+
+const GONE_BACK: &str = " (it has gone back to the previous files)";
 
 /// `--check-retries` will try a revision again.
 pub(super) struct Retry {
@@ -171,7 +173,6 @@ impl Rollout {
             self.notice(service)?;
             service.folder.save(|meta| {
                 meta.rejections.retain(|it| it.revision != *self.trial.set());
-                meta.barred.clear();
                 meta.is_unfilled &= self.trial.set().is_empty();
             })?;
         }

@@ -14,12 +14,11 @@ use super::revision::Retry;
 use super::service::Service;
 use super::status::Summary;
 use super::topic::Topic;
-use crate::folder::{Bar, Diff, Folder, Record};
+use crate::folder::Diff;
 use crate::stage::{Gate, Membership, Trial, TrialState};
 
 /// An agent remembers the failures of this many revisions.
 const REJECTIONS_MAX: usize = 8;
-pub(super) const GONE_BACK: &str = " (it has gone back to the previous files)";
 
 /// The state of an agent that has `--stage` or `--health`.
 pub(super) struct Rollout {
@@ -49,11 +48,10 @@ impl Rollout {
             return None;
         }
         let meta = folder.meta();
-        let released = || meta.trial.clone().upgrade(meta.unloaded.is_empty());
-        let state = meta.revisions.clone().unwrap_or_else(released);
+        let state = meta.revisions.clone().unwrap_or_default();
         let soak = settings.soak.unwrap_or(SOAK);
         let gate = settings.after.clone().map(|after| Gate::new(meta.topic.clone(), after, soak));
-        let is_first_trial = meta.revisions.is_none() && state.runs.set.is_empty();
+        let is_first_trial = meta.revisions.is_none();
         let mut trial = Trial::new(state, settings.has(Hook::Health));
         if is_first_trial || !Rule::RestartMakesNoNewcomer.holds() {
             trial.set_membership(Membership::default());
@@ -157,15 +155,10 @@ impl Rollout {
         let state @ TrialState { runs, good, base, fallback, .. } = self.trial.state();
         let kept = good.iter().chain([runs]).map(|it| &it.set).chain(base).chain(fallback);
         service.kept = kept.filter(|it| !it.is_empty()).cloned().collect();
-        let released = match &service.folder.meta().revisions {
-            Some(stored) if stored == state => return Ok(()),
-            Some(_) => None,
-            None => released_rejection(&mut service.folder),
-        };
-        service.folder.save(|meta| {
-            (meta.revisions, meta.trial) = (Some(state.clone()), state.into());
-            meta.rejections.extend(released);
-        })
+        if service.folder.meta().revisions.as_ref() == Some(state) {
+            return Ok(());
+        }
+        service.folder.save(|meta| meta.revisions = Some(state.clone()))
     }
 
     /// Tells the trial if the folder's records have become another revision.
@@ -194,9 +187,6 @@ impl Rollout {
 
     pub(super) fn reject(service: &mut Service, rejection: Rejection) -> io::Result<()> {
         service.folder.save(|meta| {
-            if rejection.has_run {
-                meta.barred = released_bars(&rejection);
-            }
             meta.rejections.retain(|it| it.revision != rejection.revision);
             meta.rejections.push(rejection);
             meta.rejections.drain(..meta.rejections.len().saturating_sub(REJECTIONS_MAX));
@@ -257,36 +247,4 @@ impl Rollout {
         let sets = sets.filter(|set| Some(set) != self.trial.wanted());
         sets.filter_map(|set| Some((set.clone(), self.peers.earlier.get(&set)?.clone()))).collect()
     }
-}
-
-/// The rollback that version 0.5.0 has stored.
-fn released_rejection(folder: &mut Folder) -> Option<Rejection> {
-    let bars = folder.meta().barred.clone();
-    let error = bars.values().next()?.error.trim_end_matches(GONE_BACK).into();
-    let revision =
-        folder.revision_with(&folder.diff(bars.iter().map(|(key, it)| (key, it.record.content()))));
-    let version = bars.values().filter_map(|it| it.record.stamp.version).max().unwrap_or(0);
-    let files = bars.into_iter().map(|(key, Bar { record, .. })| {
-        let (hash, instead) =
-            (record.content().map(Into::into), folder.content(&key).map(Into::into));
-        (key, RejectedFile { stamp: record.stamp, hash, instead })
-    });
-    Some(Rejection {
-        revision,
-        error,
-        version,
-        has_run: true,
-        was_empty: false,
-        files: files.collect(),
-    })
-}
-
-/// A rollback as version 0.5.0 reads it.
-fn released_bars(rejection: &Rejection) -> BTreeMap<String, Bar> {
-    let bars =
-        rejection.files.clone().into_iter().map(|(key, RejectedFile { stamp, hash, .. })| {
-            let error = format!("{}{GONE_BACK}", rejection.error);
-            (key, Bar { record: Record { stamp, hash, ..Record::default() }, error })
-        });
-    bars.collect()
 }

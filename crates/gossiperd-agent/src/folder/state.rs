@@ -1,8 +1,8 @@
 //! The file `.gossiper-sync/state`.
 //!
-//! Version 0.4.1 reads `topic`, `records`, `folders`, `unloaded`, and `journal`. Each release ignores the fields
-//! that it doesn't know, and drops them when it writes the file. So each later field has a default, with which
-//! the agent is still correct.
+//! Version 0.4.1 has stored only `topic`, `records`, `folders`, `unloaded`, and `journal`. After a rollback, the previous
+//! release ignores the fields that it doesn't know, and drops them when it writes the file. So each later field has a
+//! default, with which the agent is still correct.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Not;
@@ -13,6 +13,7 @@ use gossiperd_client::view::ClusterIds;
 use serde::{Deserialize, Serialize};
 
 use super::modes::Modes;
+use super::released::Bar;
 use crate::access::Access;
 use crate::stage::{ReleasedTrial, TrialState};
 use crate::tree::ancestors;
@@ -42,13 +43,6 @@ impl Record {
     }
 }
 
-/// How version 0.5.0 stores one file of a [`Rejection`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Bar {
-    pub(crate) record: Record,
-    pub(crate) error: String,
-}
-
 /// The undo record of a step.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Undo {
@@ -68,6 +62,11 @@ pub(super) struct State {
     /// Only in a file that is updated in place: those of `folders` that no longer count.
     #[serde(default, skip_serializing)]
     pub(super) former_folders: BTreeSet<String>,
+    /// Version 0.5.0 has stored these two in place of the `revisions` and the `rejections` of [`Meta`].
+    #[serde(default, skip_serializing)]
+    pub(super) trial: ReleasedTrial,
+    #[serde(default, skip_serializing)]
+    pub(super) barred: BTreeMap<String, Bar>,
     #[serde(flatten)]
     pub(super) meta: Meta,
 }
@@ -104,12 +103,6 @@ pub(crate) struct Meta {
     /// There are none if a release up to 0.12.0 has written the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) modes: Option<Modes>,
-
-    /// These two repeat `revisions` and `rejections` for version 0.5.0. They count only if that has written the file.
-    #[serde(default)]
-    pub(crate) trial: ReleasedTrial,
-    #[serde(default)]
-    pub(crate) barred: BTreeMap<String, Bar>,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -121,8 +114,7 @@ pub(crate) struct RejectedBatch {
 
 impl Meta {
     pub(crate) fn forget_revisions(&mut self) {
-        (self.revisions, self.rejections, self.earlier, self.trial, self.barred) =
-            Default::default();
+        (self.revisions, self.rejections, self.earlier) = Default::default();
     }
 }
 

@@ -1,6 +1,6 @@
 //! Keeps the [`State`] on disk.
 //!
-//! The file is one JSON object at every moment, because that is all that releases up to 0.5.0 read, and each change
+//! The file is one JSON object at every moment, and each change
 //! replaces it atomically. For a large folder, a full rewrite would cost megabytes, so there is a spare file with
 //! the same contents. A change updates the spare file in place, and then the two files swap their names:
 //!

@@ -207,9 +207,7 @@ fn check_return(witnesses: &Witnesses, wanted: Wanted<'_>) -> Result<(), String>
             return Err(failed(&witnesses.stage, agent, &rejection.error));
         }
     }
-    // Version 0.5.0 doesn't say which revision an error is about.
-    let is_old = |it: &Heartbeat| it.runs.as_ref().is_some_and(|it| it.after_undo.is_none());
-    check_errors(witnesses, |it| is_old(it) && runs(it, wanted.revision))
+    Ok(())
 }
 
 fn check_errors(witnesses: &Witnesses, counts: impl Fn(&Heartbeat) -> bool) -> Result<(), String> {

@@ -1,10 +1,10 @@
-//! The trial as version 0.5.0 stores it. A soak and its rollback outlast an upgrade, and a downgrade.
+//! The trial as version 0.5.0 has stored it. A soak and its rollback outlast an upgrade.
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::{Proof, SetId, TrialState, Tried};
 
-#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Debug, Deserialize)]
 enum Health {
     #[default]
     Unknown,
@@ -12,7 +12,7 @@ enum Health {
     Failing(String),
 }
 
-#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Debug, Deserialize)]
 pub(crate) struct ReleasedTrial {
     set: SetId,
     health: Health,
@@ -21,30 +21,6 @@ pub(crate) struct ReleasedTrial {
     is_disturbed: bool,
     /// During a soak, the set to go back to. Afterwards, the set that needs no gate.
     previous: Option<Proof>,
-}
-
-impl From<&TrialState> for ReleasedTrial {
-    fn from(state: &TrialState) -> Self {
-        let Tried { set, is_proven, credit_ms, .. } = state.runs.clone();
-        let previous = match is_proven {
-            true => state.previous.as_ref().map(|it| &it.set),
-            false => state.fallback.as_ref(),
-        };
-        let previous = previous.map(|set| {
-            let known = state.good.iter().chain(&state.previous).find(|it| it.set == *set);
-            Proof {
-                set: set.clone(),
-                healthy_ms: known.map_or(0, |it| it.credit_ms),
-                after_undo: None,
-            }
-        });
-        let health = match state.unhealthy.clone() {
-            Some(error) => Health::Failing(error),
-            None if is_proven => Health::Passing,
-            None => Health::Unknown,
-        };
-        Self { set, health, is_proven, credit_ms, is_disturbed: false, previous }
-    }
 }
 
 impl ReleasedTrial {

@@ -82,9 +82,15 @@ fn a_set_that_version_0_5_0_has_never_loaded_is_rolled_back_after_an_upgrade() {
     // Without `--health`, that version calls each set proven.
     let path = it.path(PRIVATE).join("state");
     let mut state: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-    state.as_object_mut().unwrap().remove("revisions");
-    state["trial"]["is_proven"] = true.into();
-    state["trial"]["previous"]["healthy_ms"] = 5_000.into();
+    let revisions = state.as_object_mut().unwrap().remove("revisions").unwrap();
+    state["trial"] = serde_json::json!({
+        "set": revisions["runs"]["set"],
+        "health": "Unknown",
+        "is_proven": true,
+        "credit_ms": 0,
+        "is_disturbed": false,
+        "previous": {"set": revisions["fallback"], "healthy_ms": 5_000},
+    });
     fs::write(path, state.to_string()).unwrap();
     it.restart(false, None);
     let claim = it.step(it.values()).status.unwrap().claim.unwrap();
