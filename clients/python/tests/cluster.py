@@ -23,8 +23,6 @@ from gossiper.sync import Gossiper
 
 CLIENTS = Path(__file__).parents[2]
 GOSSIPERD = os.environ.get("GOSSIPERD", str(CLIENTS.parent / "target/debug/gossiperd"))
-# The run against the oldest daemon uses this one to test what that lacks.
-NEWEST = os.environ.get("GOSSIPERD_NEWEST", GOSSIPERD)
 # The system doesn't hand out these ports, so they stay free while a node restarts.
 FIRST_PORT = int(os.environ.get("FIRST_PORT", 12_000))
 PORTS = iter(random.sample(range(FIRST_PORT, FIRST_PORT + 1_000), 1_000))
@@ -124,7 +122,7 @@ class Cluster(ExitStack):
     def tls_node(self) -> Server:
         self.make_certificates()
         flags = [f"--tls-cert={self.folder}/node.pem", f"--tls-key={self.folder}/node.key"]
-        return self.node(*flags, program=NEWEST, ca=self.folder / "ca.pem")
+        return self.node(*flags, ca=self.folder / "ca.pem")
 
     def nodes(self, count: int, program: str = GOSSIPERD) -> list[Server]:
         nodes: list[Server] = []

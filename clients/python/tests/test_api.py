@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler
 from typing import Any
 
 import pytest
-from cluster import CLIENTS, NEWEST, Cluster, http, wait_until
+from cluster import CLIENTS, Cluster, http, wait_until
 
 from gossiper import Change, Gossiper, GossiperError, ReachError, RefusedError
 
@@ -26,7 +26,7 @@ def write_examples(folder, readme):
 
 
 def test_the_examples_in_the_readme_run(cluster):
-    nodes = cluster.nodes(2, program=NEWEST)
+    nodes = cluster.nodes(2)
     readme = re.sub(r"http://127.0.0.1:808(\d)", lambda it: nodes[int(it[1])].url, README)
     for path in write_examples(cluster.folder, readme):
         command = [sys.executable, path]
@@ -71,12 +71,12 @@ def test_patterns_select_topics(cluster: Cluster) -> None:
 
 
 def test_a_write_waits_for_zones(cluster: Cluster) -> None:
-    first = cluster.node("--zone=eu", program=NEWEST)
+    first = cluster.node("--zone=eu")
     gossiper = cluster.client(first)
     topic = gossiper.topic("t")
     with pytest.raises(ReachError, match="zones=2"):
         topic.publish("x", zones=2, reach_timeout=0.01)
-    cluster.node("--zone=us", f"--join={first.address}", program=NEWEST)
+    cluster.node("--zone=us", f"--join={first.address}")
     for receipt in [
         topic.publish("x", zones=2, reach_timeout=60),
         topic.publish_batch(["y"], zones=2, reach_timeout=60),

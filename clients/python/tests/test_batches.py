@@ -9,7 +9,7 @@ import sys
 from functools import partial
 
 import pytest
-from cluster import NEWEST, http, wait_until
+from cluster import http, wait_until
 
 from gossiper import RefusedError, UnavailableError, _batches
 from gossiper._models import payload_fields
@@ -73,7 +73,7 @@ def proxy(cluster, node, decide=lambda method, body: None):
 
 
 def test_what_fits_one_batch_stays_one_batch(cluster, caplog):
-    url, writes = proxy(cluster, cluster.node(program=NEWEST))
+    url, writes = proxy(cluster, cluster.node())
     topic = cluster.client(url).topic("t")
     topic.import_keys(file_of({f"k{it}": b"" for it in range(10_000)}))
     assert writes == [("POST", 10_000)] and not caplog.text
@@ -99,7 +99,7 @@ OBSTACLES = {
 
 @pytest.mark.parametrize("obstacle", OBSTACLES)
 def test_each_change_is_written_once_and_values_precede_removals(cluster, caplog, obstacle):
-    node, dice = cluster.node(program=NEWEST), random.Random(obstacle)
+    node, dice = cluster.node(), random.Random(obstacle)
     direct = cluster.client(node).topic("t")
     keys = [*ODD_KEYS, ".", "..", *map(str, range(40))]
     dice.shuffle(keys)
@@ -125,7 +125,7 @@ def test_an_import_passes_the_default_size_limit_of_nginx(cluster):
 
 
 def test_an_import_copies_and_prunes_keys_that_no_url_can_name(cluster):
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
     source, target = map(cluster.client(node).topic, ["source", "target"])
     source.import_keys(file_of({"..": b"1"}))
     target.import_keys(file_of({".": b"2"}))
@@ -136,7 +136,7 @@ def test_an_import_copies_and_prunes_keys_that_no_url_can_name(cluster):
 @pytest.mark.parametrize(("verdict", "kind"), [(507, RefusedError), ("hang up", UnavailableError)])
 def test_an_error_says_how_far_the_import_has_come(cluster, monkeypatch, verdict, kind):
     monkeypatch.setattr(_batches, "LINES_MAX", 2)
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
     direct, values = cluster.client(node).topic("t"), dict.fromkeys("abcde", b"")
     direct.set("stale", "")
     url, writes = proxy(cluster, node, lambda *_: verdict if len(writes) > 1 else None)
@@ -149,7 +149,7 @@ def test_an_error_says_how_far_the_import_has_come(cluster, monkeypatch, verdict
 
 
 def test_after_ctrl_c_an_import_says_how_far_it_has_come(cluster):
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
     url, writes = proxy(cluster, node, lambda *_: 503 if len(writes) > 1 else None)
     command = [sys.executable, "-c", PROGRAM, url, file_of(dict.fromkeys("abcde", b""))]
     program = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
@@ -163,7 +163,7 @@ def test_after_ctrl_c_an_import_says_how_far_it_has_come(cluster):
 
 def test_an_import_loses_nothing_if_one_of_three_nodes_is_killed(cluster, monkeypatch):
     monkeypatch.setattr(_batches, "LINES_MAX", 50)
-    nodes, turns, killed = cluster.nodes(3, program=NEWEST), itertools.count(1), []
+    nodes, turns, killed = cluster.nodes(3), itertools.count(1), []
 
     def decide(node, *_):
         if next(turns) == 3:

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import anyio
 import pytest
-from cluster import NEWEST, Server, free_address
+from cluster import Server, free_address
 
 from gossiper import Gossiper, GossiperError
 
@@ -37,7 +37,7 @@ OPENERS = {
 
 @pytest.mark.parametrize("name", OPENERS)
 def test_a_cancelled_block_ends_only_when_its_object_has_closed(cluster, name):
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
 
     async def main():
         async with Gossiper(node.url, timeout=120) as gossiper:
@@ -56,7 +56,7 @@ def test_a_cancelled_block_ends_only_when_its_object_has_closed(cluster, name):
 
 
 def test_a_cancelled_client_closes_all_that_it_has_opened(cluster):
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
 
     async def main():
         with anyio.CancelScope() as visitor:
@@ -74,7 +74,7 @@ def test_a_cancelled_client_closes_all_that_it_has_opened(cluster):
 
 def test_a_view_that_is_cancelled_while_it_opens_leaves_no_connection(cluster):
     # This node waits for its seed, so it opens the stream, but never sends the values.
-    node = cluster.node(f"--join={free_address()}", program=NEWEST)
+    node = cluster.node(f"--join={free_address()}")
 
     async def main():
         async with Gossiper(node.url, timeout=120) as gossiper:
@@ -142,7 +142,7 @@ def test_a_cancelled_request_leaves_no_connection(cluster, call, urls):
 
 def test_a_hold_at_a_hung_node_keeps_its_deadline_and_spares_the_next_hold(cluster, monkeypatch):
     monkeypatch.setattr("gossiper._hold.UNDO_PATIENCE", 0.01)
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
 
     async def main():
         async with Gossiper(node.url, timeout=120) as gossiper:
@@ -160,7 +160,7 @@ def test_a_hold_at_a_hung_node_keeps_its_deadline_and_spares_the_next_hold(clust
 
 
 def test_a_cancelled_hold_that_has_stored_nothing_removes_nothing(cluster):
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
     cluster.client(node).topic("t").set("k", "another program's")
 
     async def main():
@@ -203,7 +203,7 @@ def test_closing_gives_up_a_hold_that_opens_at_a_hung_node(is_cancelled, caplog)
 
 @pytest.mark.parametrize("closes", [False, True])
 def test_a_cancelled_confirm_is_still_stored(cluster, closes):
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
 
     async def main():
         async with Gossiper(node.url, timeout=120) as gossiper:

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 import pytest
-from cluster import CLIENTS, NEWEST, Cluster, wait_until
+from cluster import CLIENTS, GOSSIPERD, Cluster, wait_until
 
 from gossiper import UnavailableError
 from gossiper._cache import Cache
@@ -139,7 +139,7 @@ def released_clients(tmp_path):
 
 
 def test_a_cache_of_another_cluster_is_discarded_and_replaced(cluster, other, view):
-    production, development = cluster.node(program=NEWEST), other.node(program=NEWEST)
+    production, development = cluster.node(), other.node()
     write(cluster, production, checkout="off")
     # This cluster only gets its identity while the view runs.
     with view(development) as states:
@@ -154,12 +154,12 @@ def test_a_cache_of_another_cluster_is_discarded_and_replaced(cluster, other, vi
 
 
 def test_a_rotation_and_an_emptied_node_do_not_make_a_cache_foreign(cluster, other, view):
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
     write(cluster, node, before="the rotation")
     node.kill()
     shutil.copy(other.folder / "secret", cluster.folder / "secret")
     # It has no data, only knows the new secret, and takes a write before it finds the others.
-    emptied = cluster.node(program=NEWEST)
+    emptied = cluster.node()
     write(cluster, emptied, k="older")
     node.start()
     write(cluster, node, k="newer")
@@ -168,23 +168,23 @@ def test_a_rotation_and_an_emptied_node_do_not_make_a_cache_foreign(cluster, oth
 
 
 def test_a_merged_cluster_is_not_foreign_to_the_caches_of_its_parts(cluster, other, view):
-    node, part = cluster.node(program=NEWEST), other.node(program=NEWEST)
+    node, part = cluster.node(), other.node()
     write(cluster, node, k="older")
     write(other, part, part="1")
     data = next(other.folder.glob("n*"))
-    backup = [NEWEST, "backup", "--data", data, other.folder / "backup"]
+    backup = [GOSSIPERD, "backup", "--data", data, other.folder / "backup"]
     subprocess.run(backup, check=True)
     write(other, part, k="newer")
     fill(view, part)
     flags = [f"--join={node.address}", "--merge-clusters"]
-    cluster.node(*flags, program=NEWEST, data=other.folder / "backup")
+    cluster.node(*flags, data=other.folder / "backup")
     wait_until(lambda: cluster.client(node).topic("t").get("part"))
     assert_kept(view, node)
 
 
 @pytest.mark.skipif(not RELEASED, reason="needs GOSSIPERD_0_4_1")
 def test_a_released_node_names_no_cluster_and_is_not_foreign(cluster, other, view):
-    old, new = cluster.node(program=RELEASED), other.node(program=NEWEST)
+    old, new = cluster.node(program=RELEASED), other.node()
     write(cluster, old, k="older")
     write(other, new, k="newer")
     fill(view, new)
@@ -192,7 +192,7 @@ def test_a_released_node_names_no_cluster_and_is_not_foreign(cluster, other, vie
 
 
 def test_released_clients_and_this_one_share_a_cache(cluster, other, view, released_clients):
-    node, stranger = cluster.node(program=NEWEST), other.node(program=NEWEST)
+    node, stranger = cluster.node(), other.node()
     write(other, stranger, k="older")
     write(cluster, node, k="newer")
     fill(view, node, clients=released_clients)
@@ -206,9 +206,9 @@ def test_released_clients_and_this_one_share_a_cache(cluster, other, view, relea
 
 def test_a_view_names_what_a_restored_cluster_lacks_until_it_is_republished(cluster, view):
     data, backup = cluster.folder / "data", cluster.folder / "backup"
-    node = cluster.node(program=NEWEST, data=data)
+    node = cluster.node(data=data)
     write(cluster, node, flag="good", gone="good", same="good")
-    subprocess.run([NEWEST, "backup", "--data", data, backup], check=True)
+    subprocess.run([GOSSIPERD, "backup", "--data", data, backup], check=True)
     with view(node) as states:
         first(states, "current")
         write(cluster, node, flag="wrong", switch="off")
@@ -224,14 +224,14 @@ def test_a_view_names_what_a_restored_cluster_lacks_until_it_is_republished(clus
         assert state["lost"] == ["flag", "gone", "switch"]
         keeping, discarding = state["problem"].split("`gossiperd republish`")
         assert "flag" in keeping and "To keep" in keeping and "discards" in discarding
-        subprocess.run([NEWEST, "republish", "--all", "--url", node.url], check=True)
+        subprocess.run([GOSSIPERD, "republish", "--all", "--url", node.url], check=True)
         state = first(states, "current")
         assert (state["values"], state["lost"]) == (dict.fromkeys(state["values"], "good"), [])
         assert len(state["values"]) == 3
 
 
 def test_a_removal_before_the_position_of_a_cache_is_no_lost_change(cluster, view):
-    node, path = cluster.node(program=NEWEST), cluster.folder / "flags.json"
+    node, path = cluster.node(), cluster.folder / "flags.json"
     write(cluster, node, old="1", removed="1")
     fill(view, node)
     before = Cache(path, "t", "").load()
@@ -248,7 +248,7 @@ def test_a_removal_before_the_position_of_a_cache_is_no_lost_change(cluster, vie
 
 
 def test_a_forked_worker_knows_the_lost_keys_of_its_parent(cluster):
-    node, path = cluster.node(program=NEWEST), cluster.folder / "flags.json"
+    node, path = cluster.node(), cluster.folder / "flags.json"
     write(cluster, node, k="older")
     cluster.client(node).topic("t").view(cache=path).close()
     memory = Cache(path, "t", "").load()

@@ -5,7 +5,7 @@ import json
 import subprocess
 
 import pytest
-from cluster import CLIENTS, NEWEST, http
+from cluster import CLIENTS, GOSSIPERD, http
 
 from gossiper import ConflictError, ImportPlan, UnavailableError
 from gossiper._export import Item, parse
@@ -15,7 +15,7 @@ TOKENS = "token abc\n# name: alice\nadmin >\n"
 
 
 def test_a_conditional_write_notices_another_change(cluster):
-    topic = cluster.client(cluster.node(program=NEWEST)).topic("t")
+    topic = cluster.client(cluster.node()).topic("t")
     first = topic.set("k", "1", if_absent=True)
     assert topic.entry("k").id == first.id
     second = topic.set("k", "2", if_match=first.id)
@@ -32,7 +32,7 @@ def test_a_conditional_write_notices_another_change(cluster):
 
 
 def test_a_repeated_write_does_not_undo_a_later_one(cluster):
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
     topic = cluster.client(node).topic("t")
     lossy = cluster.client(cluster.losing_answers(node), retry_for=0).topic("t")
     for write in [
@@ -48,7 +48,7 @@ def test_a_repeated_write_does_not_undo_a_later_one(cluster):
 
 def test_the_history_names_authors_and_restores_values(cluster):
     (cluster.folder / "tokens").write_text(TOKENS)
-    node = cluster.node(f"--token-file={cluster.folder}/tokens", program=NEWEST)
+    node = cluster.node(f"--token-file={cluster.folder}/tokens")
     topic = cluster.client(node, token="abc").topic("t")
     ids = [topic.set("a/b", value).id for value in [b"\xff", "2", "3"]]
     revisions = topic.revisions("a/b")
@@ -71,7 +71,7 @@ def test_the_history_names_authors_and_restores_values(cluster):
 
 
 def test_a_restore_skips_the_writes_that_repeat_the_current_value(cluster):
-    topic = cluster.client(cluster.node(program=NEWEST)).topic("t")
+    topic = cluster.client(cluster.node()).topic("t")
     for values in itertools.product(["on", "off", ""], repeat=3):
         key = f"k{values}"
         ids = [topic.set(key, value).id for value in values]
@@ -118,16 +118,16 @@ def test_an_import_shows_its_plan_and_keeps_bytes_and_ttls(cluster):
 
 
 def test_an_export_equals_that_of_the_command(cluster):
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
     topic = cluster.client(node).topic("t")
     topic.set("ü", "a\r\n\0")
     http.put(f"{node.url}/v1/topics/t/keys/b?lifetime=1h", content=b"\xff")
-    command = [NEWEST, "export", "--url", node.url, "t"]
+    command = [GOSSIPERD, "export", "--url", node.url, "t"]
     assert subprocess.check_output(command).decode() == topic.export_keys()
 
 
 def test_only_a_current_node_gives_an_empty_export(cluster):
-    first, second = cluster.nodes(2, program=NEWEST)
+    first, second = cluster.nodes(2)
     topic = cluster.client(first).topic("t")
     assert topic.export_keys() == ""
     assert topic.set("known", "1", reach=2, reach_timeout=60).reached
@@ -143,11 +143,23 @@ def test_only_a_current_node_gives_an_empty_export(cluster):
     assert "missed" in cluster.client(second).topic("t").export_keys(prefix="m")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "utf-16-be"])
-def test_an_import_reads_files_as_people_save_them(encoding):
+def test_an_import_reads_files_as_people_save_them():
+    items = [Item("a", "ü}".encode(), None), Item("b", b"\xff", 5)]
     for text in FILES["valid"]:
-        items = [Item("a", "ü}".encode(), None), Item("b", b"\xff", 5)]
-        assert parse(text.encode(encoding), "") == items
+        assert parse(text, "") == parse(text.encode(), "") == items
+        for encoding in ["utf-16", "utf-16-be", "utf-32", "cp1252"]:
+            with pytest.raises(ValueError, match=r"^line \d+: .*UTF-8"):
+                parse(text.replace("\\u00fc", "ü").encode(encoding, "ignore"), "")
+
+
+def test_an_import_names_the_place_of_a_mistake_in_other_layouts():
+    for text, problem in [
+        ('[{"key":"a","payload":""},\n{"key":"b"}]', "item 2: .*either"),
+        ('[\n{"key":"a","payload":""} {}]', "line 2: .*valid JSON"),
+        ('\n{\n  "key": "a",\n  "payload": ""\n}', "line 2: .*jq -c"),
+    ]:
+        with pytest.raises(ValueError, match=f"^{problem}"):
+            parse(text, "")
 
 
 def test_an_invalid_import_names_its_line():

@@ -16,7 +16,7 @@ from contextlib import suppress
 
 import anyio
 import pytest
-from cluster import NEWEST, Cluster
+from cluster import Cluster
 
 from gossiper import Gossiper, _addresses, _clock, _hold, _tasks
 
@@ -140,8 +140,8 @@ def routes(tmp_path_factory):
         cluster.make_certificates()
         ca = cluster.folder / "ca.pem"
         flags = [f"--tls-cert={cluster.folder}/node.pem", f"--tls-key={cluster.folder}/node.key"]
-        plain = cluster.node("--in-memory", program=NEWEST)
-        secure = cluster.node("--in-memory", *flags, program=NEWEST, ca=ca)
+        plain = cluster.node("--in-memory")
+        secure = cluster.node("--in-memory", *flags, ca=ca)
         cluster.client(plain).topic("t").set("k", "v")
         cluster.client(secure, ca_file=ca).topic("t").set("k", "v")
         yield {

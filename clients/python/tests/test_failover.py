@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 
 import pytest
-from cluster import NEWEST, http, wait_until
+from cluster import GOSSIPERD, http, wait_until
 
 from gossiper import ConflictError, Gossiper, RefusedError, _choice, _nodes, _replica, _search
 
@@ -48,7 +48,7 @@ def sides(cluster, monkeypatch):
     monkeypatch.setattr(_search, "PATIENCE", 60)
     monkeypatch.setattr(_search, "PERIOD", 60)
     monkeypatch.setattr(_choice, "HEDGE_AFTER", 60)
-    (node, peer), (healthy, _) = cluster.nodes(2, NEWEST), cluster.nodes(2, NEWEST)
+    (node, peer), (healthy, _) = cluster.nodes(2), cluster.nodes(2)
     wait_until(lambda: status_of(node) == status_of(healthy) == "caught_up")
     return node, peer, healthy
 
@@ -89,7 +89,7 @@ def test_a_subscription_leaves_a_node_that_becomes_isolated(cluster, sides):
 
 
 def test_a_lone_node_serves_beside_a_hung_one_and_an_empty_one(cluster, monkeypatch):
-    (node, peer), empty, end = cluster.nodes(2, NEWEST), cluster.node(program=NEWEST), Event()
+    (node, peer), empty, end = cluster.nodes(2), cluster.node(), Event()
     hung = cluster.fake(lambda _: end.wait())
     cluster.callback(end.set)
     isolate(node, peer)
@@ -184,9 +184,9 @@ def test_a_first_write_never_goes_to_a_frozen_node(cluster):
 
 
 def test_behind_a_load_balancer_a_subscription_leaves_an_isolated_node(cluster, caplog):
-    healthy, _ = cluster.nodes(2, NEWEST)
+    healthy, _ = cluster.nodes(2)
     secret = shutil.copy(cluster.folder / "secret", cluster.folder / "own-secret")
-    node = cluster.node(f"--join={healthy.address}", program=NEWEST, secret=secret)
+    node = cluster.node(f"--join={healthy.address}", secret=secret)
     here, there = (cluster.client(it).topic("t") for it in [node, healthy])
     wait_until(lambda: status_of(node) == "caught_up")
     targets = [node]
@@ -197,7 +197,7 @@ def test_behind_a_load_balancer_a_subscription_leaves_an_isolated_node(cluster, 
         assert messages.receive().text == "before"
         # With another secret, a node is as isolated as behind a firewall.
         secret.unlink()
-        subprocess.run([NEWEST, "secret", secret], check=True)
+        subprocess.run([GOSSIPERD, "secret", secret], check=True)
         node.process.send_signal(signal.SIGHUP)
         wait_until(lambda: status_of(node) == "isolated")
         there.publish("missed")
@@ -229,7 +229,7 @@ def test_a_client_stays_with_a_node_that_catches_up_and_decides_by_its_code(clus
 
 def test_a_view_needs_no_probation_after_its_node_has_left(cluster, monkeypatch):
     monkeypatch.setattr(_replica, "PROBATION", 1e9)
-    stayer, _, leaver = cluster.nodes(3, NEWEST)
+    stayer, _, leaver = cluster.nodes(3)
     view = cluster.client(leaver, stayer).topic("t").view()
     wait_until(lambda: view.is_current)
     assert http.post(f"{leaver.url}/v1/leave").is_success
@@ -241,7 +241,7 @@ def test_subscriptions_wait_for_a_late_token_file(cluster, caplog):
     theirs, ours = cluster.folder / "tokens", cluster.folder / "token"
     for file in [theirs, ours]:
         file.write_text("old")
-    node = cluster.node(f"--token-file={theirs}", program=NEWEST)
+    node = cluster.node(f"--token-file={theirs}")
     threads = cluster.enter_context(ThreadPoolExecutor())
     topic = cluster.client(node, token_file=ours).topic("t")
     topic.set("k", "1")
@@ -278,7 +278,7 @@ def test_a_closed_hold_names_its_ttl_unless_the_node_refuses_that(cluster, is_ol
         it.end_headers()
         it.wfile.write(answer.content)
 
-    node, removals = cluster.node(program=NEWEST), []
+    node, removals = cluster.node(), []
     with cluster.client(cluster.fake(forward)).topic("t").hold("k", "v", ttl=600):
         assert cluster.client(node).topic("t").get("k") == "v"
     assert cluster.client(node).topic("t").get("k") is None

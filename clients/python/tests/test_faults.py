@@ -7,7 +7,7 @@ from itertools import islice
 from urllib.parse import parse_qs
 
 import pytest
-from cluster import NEWEST, Cluster, wait_until
+from cluster import Cluster, wait_until
 
 from gossiper import Change, GossiperError, Message, RefusedError, UnavailableError
 from gossiper._seen import WINDOW
@@ -225,7 +225,7 @@ def test_a_login_page_is_no_success(cluster: Cluster) -> None:
 
 
 def test_limits_are_reported_and_not_retried_at_another_node(cluster):
-    full = cluster.node("--in-memory", "--retain-total=500000", program=NEWEST)
+    full = cluster.node("--in-memory", "--retain-total=500000")
     gossiper = cluster.client(full, cluster.node())
     with pytest.raises(RefusedError, match=r"remove keys.*\(HTTP 507\)"):
         for key in range(10):
@@ -241,7 +241,7 @@ def test_limits_are_reported_and_not_retried_at_another_node(cluster):
 def test_a_damaged_key_never_looks_absent(cluster, caplog, monkeypatch):
     # A view that resumes wouldn't need the damaged value.
     monkeypatch.setattr(Watch, "_open", lambda watch, *request: watch._nodes.open(*request))
-    damaged, healthy = cluster.node(program=NEWEST), cluster.node()
+    damaged, healthy = cluster.node(), cluster.node()
     topic = cluster.client(damaged, retry_for=0).topic("t")
     topic.set("k", "precious")
     cluster.client(healthy).topic("t").set("k", "precious")

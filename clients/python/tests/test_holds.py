@@ -4,7 +4,7 @@ import asyncio
 import time
 
 import pytest
-from cluster import NEWEST, wait_until
+from cluster import wait_until
 
 from gossiper import Gossiper, UnavailableError
 from gossiper._nodes import Nodes
@@ -41,7 +41,7 @@ def test_a_backlog_adds_no_attempts_and_no_connections(cluster, attempts):
             holds = await hold_many(gossiper)
             await asyncio.gather(*(hold._renew() for hold in holds))
 
-    asyncio.run(main(cluster.node(program=NEWEST).url))
+    asyncio.run(main(cluster.node().url))
     assert [request.method for request, _ in attempts] == ["PUT"] * 80 + ["DELETE"] * 40
     assert max(running for _, running in attempts) == 4
 

@@ -5,7 +5,7 @@ import queue
 
 import httpx
 import pytest
-from cluster import NEWEST, wait_until
+from cluster import wait_until
 
 from gossiper import Gossiper, _blocking_view
 from gossiper._cache import Cache
@@ -116,7 +116,7 @@ def test_a_long_request_goes_on_probing(cluster, surprise):
             pool = await nodes.pools.current()
             assert [await nodes._answers(pool, url) for _ in range(2)] == [False, True]
 
-    url = cluster.node(program=NEWEST).url
+    url = cluster.node().url
     fail_requests(surprise, "GET", "/v1/members")
     asyncio.run(main(url))
 

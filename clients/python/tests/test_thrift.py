@@ -5,7 +5,7 @@ import threading
 from contextlib import suppress
 
 import pytest
-from cluster import NEWEST, wait_until
+from cluster import wait_until
 
 from gossiper import GossiperError, RefusedError
 from gossiper._cache import Cache
@@ -22,7 +22,7 @@ def heard(monkeypatch):
 
 
 def test_a_view_fails_over_with_only_what_it_has_missed(cluster, heard):
-    first, second = cluster.nodes(2, NEWEST)
+    first, second = cluster.nodes(2)
     topic = cluster.client(second).topic("t")
     for key in "abc":
         topic.set(key, "1")
@@ -36,7 +36,7 @@ def test_a_view_fails_over_with_only_what_it_has_missed(cluster, heard):
 
 
 def test_a_view_without_renewals_gets_only_changes_and_keeps_its_file_fresh(cluster, heard):
-    topic = cluster.client(cluster.node(program=NEWEST)).topic("t")
+    topic = cluster.client(cluster.node()).topic("t")
     topic.set("k", "same", ttl=600)
     view = topic.view(renewals=False, cache=cluster.folder / "cache")
     cache = Cache(cluster.folder / "cache", "t", "")
@@ -64,7 +64,7 @@ def test_idle_views_share_a_thread_and_still_notice_a_silent_node(cluster, monke
         return is_absorbed
 
     monkeypatch.setattr(Watch, "_absorb", spy)
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
     client = cluster.client(node)
     views = [client.topic(name).view() for name in "abc"]
     wait_until(lambda: len(absorbed) == 3)
@@ -82,7 +82,7 @@ def test_a_view_follows_a_rotation_of_its_token_and_its_ca(cluster):
     token.write_text("old\n")
     cluster.make_certificates()
     flags = [f"--tls-cert={folder}/node.pem", f"--tls-key={folder}/node.key"]
-    node = cluster.node(*flags, f"--token-file={token}", program=NEWEST, ca=ca)
+    node = cluster.node(*flags, f"--token-file={token}", ca=ca)
     view = cluster.client(node, token_file=token, ca_file=ca).topic("t").view()
     token.write_text("new\n")
     cluster.make_certificates()

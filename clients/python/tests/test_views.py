@@ -7,7 +7,7 @@ import signal
 from types import SimpleNamespace
 
 import pytest
-from cluster import NEWEST, http, wait_until
+from cluster import http, wait_until
 
 from gossiper import Change, Gossiper, GossiperError, RefusedError, UnavailableError, _clock
 from gossiper._cache import Cache
@@ -115,7 +115,7 @@ def test_without_a_node_a_view_keeps_its_values_until_their_ttl_ends(cluster):
 
 
 def test_a_key_vanishes_if_a_caught_up_node_lacks_it(cluster):
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
     topic = cluster.client(node).topic("t")
     topic.set("k", "1")
     changes = changes_of(topic.view())
@@ -126,7 +126,7 @@ def test_a_key_vanishes_if_a_caught_up_node_lacks_it(cluster):
 
 
 def test_a_key_stays_if_only_its_renewal_has_missed_the_node(cluster):
-    nodes = [cluster.node(program=NEWEST) for _ in range(2)]
+    nodes = [cluster.node() for _ in range(2)]
     first, second = (cluster.client(node).topic("t") for node in nodes)
     # A node that has started empty would let the view wait for members of an earlier run.
     second.set("k", "0", ttl=0.001)
@@ -145,7 +145,7 @@ def test_a_key_stays_if_only_its_renewal_has_missed_the_node(cluster):
 def test_a_view_outlasts_the_revocation_of_its_token(cluster, caplog):
     tokens = cluster.folder / "tokens"
     tokens.write_text("abc")
-    node = cluster.node(f"--token-file={tokens}", program=NEWEST)
+    node = cluster.node(f"--token-file={tokens}")
     with pytest.raises(RefusedError, match="401"):
         cluster.client(node, token="wrong").topic("t").view()
     view = cluster.client(node, token="abc").topic("t").view()
@@ -261,7 +261,7 @@ def test_latest_says_when_the_first_values_are_complete(cluster):
 
 
 def test_latest_is_not_current_while_changes_may_be_waiting(cluster):
-    node = cluster.node(program=NEWEST)
+    node = cluster.node()
     topic = cluster.client(node).topic("t")
     for key in ["k1", "k2"]:
         topic.set(key, "1")

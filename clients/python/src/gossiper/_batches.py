@@ -19,12 +19,13 @@ LINES_MAX, BYTES_MAX = 10_000, 16 << 20
 # After a batch was too large, the next ones are this many times smaller. Two such steps lead from
 # the largest batch to nginx's default limit.
 SHRINK = 4
-METHOD_NOT_ALLOWED, TOO_LARGE = 405, 413
+TOO_LARGE = 413
 # A URL can't name these keys, so they always go in a batch.
 DOTS = (".", "..")
 # JSON takes six bytes for each of these.
 CONTROL = re.compile(rb"[\x00-\x07\x0b\x0e-\x1f]")
 ENCODER = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
+RERUN = "it is safe to run the import again, which makes the rest"
 
 
 class Write(NamedTuple):
@@ -34,19 +35,18 @@ class Write(NamedTuple):
     lifetime_ms: int | None = None
 
 
-async def write_all(nodes: Nodes, path: str, writes: Iterable[Write], rerun: str) -> None:
+async def write_all(nodes: Nodes, path: str, writes: Iterable[Write]) -> None:
     """Stores the values in their order, and then the removals. No key may come twice.
 
-    It stops at the first write that fails. The error then says how far the job has come, followed
-    by `rerun`, which tells the user what another run of the job would do.
+    It stops at the first write that fails. The error then says how far the job has come.
     """
     job = _Job(nodes, path, sorted(writes, key=lambda it: it.payload is None))
     try:
         await job.run()
     except GossiperError as error:
-        raise _explained(error, f"{job.progress}; {rerun}", job.is_in_doubt) from error
+        raise _explained(error, f"{job.progress}; {RERUN}", job.is_in_doubt) from error
     except asyncio.CancelledError:
-        log.warning("%s; %s", job.progress, rerun)
+        log.warning("%s; %s", job.progress, RERUN)
         raise
 
 
@@ -102,15 +102,10 @@ class _Job:
             await self._send(request, "ids", count=len(lines))
             self._done += len(lines)
         except RefusedError as error:
-            if error.status == METHOD_NOT_ALLOWED:
-                # Releases up to 0.6.0 have the path, but not the method.
-                self._bytes_max = 0
-                self._warn("the node is too old to take several changes at once")
-            elif error.status == TOO_LARGE:
-                self._bytes_max = len(body) // SHRINK
-                self._warn(f"a request of {len(body)} bytes is too large ({error._describe()})")
-            else:
+            if error.status != TOO_LARGE:
                 raise
+            self._bytes_max = len(body) // SHRINK
+            self._warn(f"a request of {len(body)} bytes is too large ({error._describe()})")
         except UnavailableError as error:
             # A slow link, or a proxy that hangs up on large bodies, looks like an outage.
             # If a single change gets through right away, it was none.
@@ -119,10 +114,11 @@ class _Job:
             self._warn(f"a request of {len(body)} bytes has failed ({error._describe()})")
 
     async def _send_one(self, retry_for: float | None = None) -> None:
-        """Every release has these routes, and their body is no larger than the value."""
+        """The body of such a request is no larger than the value, so it passes more proxies."""
         write = self._writes[self._done]
         if write.key in DOTS:
-            await self._send_dots(write, retry_for)
+            request = Request("POST", f"{self._path}/keys", body=_line_of(write))
+            await self._send(request, "ids", retry_for)
         else:
             method = "DELETE" if write.payload is None else "PUT"
             query = {"lifetime": f"{write.lifetime_ms}ms"} if write.lifetime_ms else {}
@@ -131,21 +127,10 @@ class _Job:
             await self._send(request, "id", retry_for)
         self._done += 1
 
-    async def _send_dots(self, write: Write, retry_for: float | None) -> None:
-        request = Request("POST", f"{self._path}/keys", body=_line_of(write))
-        try:
-            await self._send(request, "ids", retry_for)
-        except RefusedError as error:
-            if error.status != METHOD_NOT_ALLOWED:
-                raise
-            reason = f"the node is too old to take the key {write.key!r}: upgrade the node"
-            raise RefusedError(reason, error.status) from None
-
     async def _send(
         self, request: Request, field: str, retry_for: float | None = None, count: int = 1
     ) -> None:
         """Sends a request that has the next `count` writes."""
-        request.answer_has = field
         key = self._idempotency_key
         try:
             json_of(await send_once(self._nodes, request, key, retry_for=retry_for), field)

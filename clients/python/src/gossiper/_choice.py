@@ -5,7 +5,7 @@ import math
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from ._status import CAUGHT_UP, UNKNOWN, Status
+from ._status import CAUGHT_UP, Status
 from ._tasks import cancel
 
 # Both times are in seconds, and are those of the command.
@@ -54,7 +54,7 @@ async def choose(
                 # A node that knows no other member may have lost its data, so no client moves there
                 # while it has a choice.
                 may_stay = status.state == CAUGHT_UP and url == urls[0]
-                if status.state == UNKNOWN or status.is_caught_up_with_others or may_stay:
+                if status.is_caught_up_with_others or may_stay:
                     return url, True
                 fallback = fallback or url
         fallback = fallback or last_resort

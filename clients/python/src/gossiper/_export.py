@@ -12,7 +12,7 @@ KEY_MAX, VALUE_MAX, LIFETIME_MAX = 1024, 2**20, 2**53
 PAYLOADS = {"payload", "value", "payload_base64"}
 # `gossiperd keys --json` also prints these.
 IGNORED = {"id", "version", "time_ms", "publisher", "author", "expires_in_ms", "topic", "request"}
-SPACE = re.compile(r"[ \t\r\n\ufeff]*")
+LINE_END = re.compile(r"\r\n?|\n")
 
 
 class Item(NamedTuple):
@@ -32,18 +32,22 @@ def export(entries: list[Change]) -> str:
 
 
 def parse(content: str | bytes, prefix: str) -> list[Item]:
-    """Checks the whole file. A `ValueError` names the line."""
+    """Checks the whole file. A `ValueError` names the line, or the item of an array."""
     if not isinstance(content, str | bytes):
         raise TypeError(f"expected a file's content, but got {type(content).__name__}")
-    text = (content if isinstance(content, str) else _decode(content)).rstrip("\x1a \t\r\n")
+    try:
+        text = content if isinstance(content, str) else content.decode()
+    except UnicodeDecodeError as error:
+        line = len(error.object[: error.start + 1].splitlines())
+        raise ValueError(f"line {line}: it isn't UTF-8: save the file as UTF-8") from None
     items: dict[str, Item] = {}
-    for start, data in _objects(text):
+    for place, data in _values(text.removeprefix("\ufeff").rstrip("\x1a \t\r\n")):
         try:
             item = _item_of(data, prefix)
             if item.key in items:
                 raise ValueError(f"the key {item.key!r} comes twice")
         except ValueError as error:
-            raise _at(text, start, str(error)) from None
+            raise ValueError(f"{place}: {error}") from None
         items[item.key] = item
     return list(items.values())
 
@@ -65,40 +69,28 @@ def plan(items: list[Item], entries: list[Change], prune: bool) -> ImportPlan:
     return result
 
 
-def _decode(content: bytes) -> str:
-    encoding = json.detect_encoding(content)
+def _values(text: str) -> Iterator[tuple[str, object]]:
+    """Yields each value with its place. The file has one value per line, or is one array."""
+    if text.lstrip().startswith("["):
+        for number, data in enumerate(_load(text, 1), 1):
+            yield f"item {number}", data
+        return
+    for number, line in enumerate(LINE_END.split(text), 1):
+        # Where two files were joined, the second one can begin with a byte order mark.
+        if line := line.strip(" \t\ufeff"):
+            yield f"line {number}", _load(line, number)
+
+
+def _load(text: str, first_line: int) -> Any:
     try:
-        return content.decode(encoding)
-    except UnicodeDecodeError as error:
-        before = content[: error.start].decode(encoding, errors="replace")
-        raise _at(before, len(before), "it isn't UTF-8: save the file as UTF-8") from None
-
-
-def _objects(text: str) -> Iterator[tuple[int, object]]:
-    """Yields each value with its offset. They follow each other, or form one array."""
-
-    def skip(offset: int) -> int:
-        space = SPACE.match(text, offset)
-        return space.end() if space else offset
-
-    offset, end = skip(0), len(text)
-    is_array = text.startswith("[", offset)
-    if is_array:
-        if not text.endswith("]"):
-            raise _at(text, end, "the array doesn't end")
-        offset, end = skip(offset + 1), end - 1
-    decoder = json.JSONDecoder(object_pairs_hook=_unique)
-    while offset < end:
-        try:
-            data, after = decoder.raw_decode(text, offset)
-        except json.JSONDecodeError as error:
-            raise _at(text, error.pos, f"it isn't valid JSON: {error.msg}") from None
-        except (ValueError, RecursionError) as error:
-            raise _at(text, offset, str(error)) from None
-        yield offset, data
-        offset = skip(after)
-        if is_array and text.startswith(",", offset):
-            offset = skip(offset + 1)
+        return json.loads(text, object_pairs_hook=_unique)
+    except json.JSONDecodeError as error:
+        raise ValueError(
+            f"line {first_line + error.lineno - 1}: it isn't valid JSON: {error.msg}. "
+            "Expected UTF-8 with one array, or with one object per line, as `jq -c` writes it"
+        ) from None
+    except (ValueError, RecursionError) as error:
+        raise ValueError(f"line {first_line}: {error}") from None
 
 
 def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -150,8 +142,3 @@ def _payload_of(data: dict[str, Any]) -> bytes:
     if len(payload) > VALUE_MAX:
         raise ValueError("the value is larger than 1 MiB")
     return payload
-
-
-def _at(text: str, offset: int, problem: str) -> ValueError:
-    line = len(re.findall(r"\r\n?|\n", text[:offset])) + 1
-    return ValueError(f"line {line}: {problem}")

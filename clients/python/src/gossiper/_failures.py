@@ -7,11 +7,11 @@ import httpx
 
 from ._errors import ConflictError, GossiperError, RefusedError, UnavailableError
 from ._retries import Cause, Miss
-from ._status import features_of
 
 # The topic has used up its space. Another node would accept the write only to replicate it back.
 INSUFFICIENT_STORAGE = 507
-PRECONDITION_FAILED = 412
+METHOD_NOT_ALLOWED, PRECONDITION_FAILED = 405, 412
+OLDEST_NODE = "0.13.0"
 # With these words, a node refuses the rest of a batch of which it has stored a part.
 PARTLY_STORED = re.compile(r"has failed after [1-9]\d* of ")
 
@@ -39,14 +39,13 @@ def describe(error: Exception, seconds: float) -> str:
 
 
 def reason_and_code(response: httpx.Response) -> tuple[str | None, str | None]:
-    """Releases up to 0.6.0 send no codes. This is the only function that knows their sentences."""
-    old = {"the key has no value": "no_value", "the node hasn't caught up yet": "not_caught_up"}
+    """Reads a node's error. Other answers have no reason."""
     try:
         body = response.json()
         reason = str(body["error"])
     except (ValueError, LookupError, TypeError):
         return None, None
-    return reason, code if isinstance(code := body.get("code"), str) else old.get(reason)
+    return reason, code if isinstance(code := body.get("code"), str) else None
 
 
 def error_of(url: str, response: httpx.Response, reason: str | None) -> GossiperError:
@@ -54,13 +53,15 @@ def error_of(url: str, response: httpx.Response, reason: str | None) -> Gossiper
     if response.has_redirect_location:
         return GossiperError(f"{url} redirects to {response.headers['location']}")
     if not response.is_error:
-        return GossiperError(f"{url} doesn't answer like a node")
+        return GossiperError(f"{url} doesn't answer like a node of version {OLDEST_NODE} or later")
     if (status >= 500 and status != INSUFFICIENT_STORAGE) or status in (408, 429):
         return UnavailableError(f"{reason or response.reason_phrase} (HTTP {status})")
     if status == PRECONDITION_FAILED and reason:
         conflict = ConflictError(reason, status)
         conflict.current_id = response.headers.get("etag", "").strip('W/"') or None
         return conflict
+    if reason and (status == METHOD_NOT_ALLOWED or (status == 400 and "unknown field `" in reason)):
+        reason += f"; the node may be older than {OLDEST_NODE}: upgrade it"
     return RefusedError(reason or f"{url}: {response.reason_phrase}", status)
 
 
@@ -75,21 +76,18 @@ def miss_of(
     is_cut_short: bool,
 ) -> Miss:
     """`fits` says that the response was a node's success, which the request has then rejected."""
-    cause, old_node_status = Cause.FINAL, None
+    cause = Cause.FINAL
     if isinstance(error, UnavailableError):
         cause = Cause.UNTRUSTED if is_untrusted(error) else Cause.UNAVAILABLE
     elif response is not None and not fits:
-        if response.is_success or reason_and_code(response)[0] is None:
-            cause = Cause.PAGE
-        elif isinstance(error, RefusedError) and not features_of(response):
-            old_node_status = error.status
+        is_page = response.is_success or reason_and_code(response)[0] is None
+        cause = Cause.PAGE if is_page else cause
     return Miss(
         url,
         cause,
         error,
         may_have_applied=is_write and _may_have_applied(error, response, is_batch),
         needs_more_time=is_cut_short and response is None,
-        old_node_status=old_node_status,
     )
 
 

@@ -10,7 +10,7 @@ import httpx
 
 from . import _clock
 from ._arguments import duration
-from ._errors import GossiperError, RefusedError, UnavailableError, log, warn_of
+from ._errors import GossiperError, UnavailableError, log, warn_of
 from ._failures import is_untrusted
 from ._nodes import Nodes, Request, backoff
 from ._pools import Pool
@@ -207,12 +207,7 @@ class Hold:
         if not isinstance(outcome, Miss):
             return outcome
         self._is_in_doubt |= outcome.may_have_applied
-        is_invalid = isinstance(outcome.error, RefusedError) and outcome.error.status == 400
-        if request.method != "DELETE" or not is_invalid:
-            raise outcome.error
-        # Nodes up to version 0.6.0 refuse a removal with a TTL.
-        query = {name: it for name, it in request.query.items() if name != "lifetime"}
-        return await self._nodes.send(url, replace(request, query=query))
+        raise outcome.error
 
     async def _close_once(self) -> None:
         assert self._task

@@ -7,8 +7,6 @@ from ._listing import Listing
 from ._models import ImportPlan
 from ._nodes import Nodes
 
-RERUN = "it is safe to run the import again, which makes the rest"
-
 
 class Import:
     """Compares a file with a node's keys, and writes the differences.
@@ -52,7 +50,7 @@ class Import:
         unchanged = frozenset(plan.unchanged)
         writes = [Write(*it) for it in self._items if it.key not in unchanged]
         writes += map(Write, plan.removed)
-        await write_all(self._nodes, self._path, writes, RERUN)
+        await write_all(self._nodes, self._path, writes)
         return len(writes)
 
 

@@ -3,7 +3,6 @@
 import itertools
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
-from functools import partial
 from typing import NamedTuple
 
 import httpx
@@ -12,7 +11,7 @@ from . import _clock
 from ._errors import UnavailableError
 from ._models import Change, change_of, json_of
 from ._nodes import Nodes, Request, pause
-from ._status import CAUGHT_UP, UNKNOWN, Status
+from ._status import CAUGHT_UP, Status
 
 # The most keys that a node puts on a page.
 PAGE_MAX = 1000
@@ -25,7 +24,7 @@ class Listed(NamedTuple):
 
     @property
     def is_current(self) -> bool:
-        return self.state in (CAUGHT_UP, UNKNOWN)
+        return self.state == CAUGHT_UP
 
 
 class Listing:
@@ -79,32 +78,20 @@ class Listing:
         )
 
     async def _pages(self, prefix: str, limit: int) -> AsyncGenerator[Listed, None]:
-        """A node of version 0.4 can't select by prefix, so its list begins a little earlier."""
-        request = Request("GET", f"{self._path}/keys", {"limit": limit}, answer_has="keys")
-        request.check = partial(_check_page, prefix)
-        if prefix:
-            request.optional["prefix"], request.query["after"] = prefix, _before(prefix)
+        query = {"limit": limit, "prefix": prefix} if prefix else {"limit": limit}
+        request = Request("GET", f"{self._path}/keys", query, check=_check_page)
         while True:
             response = await self._nodes.request(request)
             page = json_of(response, "keys")
-            wanted = [it for it in page["keys"] if it["key"].startswith(prefix)]
-            yield Listed([change_of(self._topic, it) for it in wanted], Status.of(response).state)
-            if not page["more"] or any(it["key"][: len(prefix)] > prefix for it in page["keys"]):
+            entries = [change_of(self._topic, it) for it in page["keys"]]
+            yield Listed(entries, Status.of(response).state)
+            if not page["more"]:
                 return
             request.query["after"] = page["next"]
 
 
-def _before(prefix: str) -> str:
-    """Returns a name that sorts shortly before `prefix`."""
-    last = ord(prefix[-1])
-    if last <= 1:
-        return prefix[:-1]
-    # Surrogates aren't characters.
-    return prefix[:-1] + chr(0xD7FF if last == 0xE000 else last - 1) + "\U0010ffff"
-
-
-def _check_page(prefix: str, response: httpx.Response) -> None:
+def _check_page(response: httpx.Response) -> None:
     """Leaving out a damaged key would make it look absent."""
     for entry in json_of(response, "keys")["keys"]:
-        if entry.get("damaged") and entry["key"].startswith(prefix):
+        if entry.get("damaged"):
             raise UnavailableError(f"the key {entry['key']!r} is damaged: {entry.get('error')}")

@@ -28,24 +28,20 @@ from ._probes import Probes
 from ._retries import Cause, Fail, Miss, Pause, Policy, leaves_doubt, next_step, parts_max
 from ._routes import Routes
 from ._search import STRANDED_FOR, Search
-from ._status import ISOLATED, Status, features_of
+from ._status import ISOLATED, Status, is_from_node
 from ._tasks import cancel
 from ._transport import LIGHT
 from ._vigil import Vigil
 
 T = TypeVar("T")
 
-EVENTS, BYTES = "text/event-stream", "application/octet-stream"
+EVENTS, BYTES, JSON = "text/event-stream", "application/octet-stream", "application/json"
 # The first and the longest pause between attempts, in seconds. Both are guesses.
 PAUSE_MIN, PAUSE_MAX = 0.05, 2.0
 # If the time is up before an attempt begins, these seconds are enough to read what has arrived.
 LAST_LOOK = 0.5
 # A turn ends after these seconds, so that a hung node behind a load balancer can't take all turns.
 OPENING_TURN = 1.0
-
-
-class NotCaughtUpError(GossiperError):
-    """`/v1/caught-up` has timed out. That is no reason to leave the node."""
 
 
 @dataclass
@@ -55,7 +51,7 @@ class Request:
     query: dict[str, Any] = field(default_factory=dict)
     body: bytes | None = None
     headers: dict[bytes, bytes] = field(default_factory=dict)
-    expects: str | None = "application/json"
+    expects: str | None = JSON
     """The type of the answer, or `None` if it has no content."""
     wait: float = 0
     """How long the node may hold its answer back on purpose."""
@@ -65,10 +61,6 @@ class Request:
     """A limit for the whole of one attempt, if it is below the client's limit for silence."""
     parts_max: float = 0
     """For how many parts of a large body the attempt gets another timeout."""
-    optional: dict[str, Any] = field(default_factory=dict)
-    """More of the query. If a node of version 0.4 refuses it, the request is sent without it."""
-    needs: str | None = None
-    """The request only goes to a node that has shown this feature."""
     is_light: bool = False
     """The stream's reader wants to absorb heartbeats."""
     work_max: float = 0
@@ -77,8 +69,6 @@ class Request:
     """The write has no idempotency key, but a second copy would change nothing."""
     is_batch: bool = False
     """It has several messages. Nodes up to 0.11.0 don't say if they store some before a 507."""
-    answer_has: str | None = None
-    """A field of every JSON answer. It tells a node of version 0.4 from another server."""
 
     @property
     def may_repeat(self) -> bool:
@@ -91,7 +81,7 @@ class Request:
         return self.path.startswith("/v1/topics/")
 
 
-MEMBERS = Request("GET", "/v1/members", answer_has="members")
+MEMBERS = Request("GET", "/v1/members")
 
 
 def backoff(failures: int) -> float:
@@ -148,10 +138,6 @@ class Nodes:
         self.pools = Pools(routes, max_requests)
         self.probes = Probes(lambda url: self.send(url, MEMBERS))
         """Asks nodes for their status, so that views can choose the most current node."""
-        self.features: dict[str, set[str]] = {}
-        """The features in each node's last answer."""
-        self._refuses_optional: set[str] = set()
-        """It lasts until a request succeeds. A load balancer may fail every second one."""
         self._isolated: set[str] = set()
         """The nodes whose last answer has said so."""
         self._known_until: dict[str, float] = {}
@@ -252,7 +238,6 @@ class Nodes:
             self._urls = [better, *(it for it in self._urls if it not in (url, better)), url]
 
     def _observe(self, url: str, response: httpx.Response) -> None:
-        self.features[url] = features_of(response)
         self._known_until[url] = _clock.now() + KNOWN_FOR
         if self.count > 1 and Status.of(response).state == ISOLATED:
             self._isolated.add(url)
@@ -302,37 +287,10 @@ class Nodes:
         return outcome
 
     async def try_send(self, url: str, request: Request) -> httpx.Response | Miss:
-        """Makes one attempt. The caller must close an event stream."""
-        if request.needs and request.needs not in self.features.get(url, ()):
-            if isinstance(probe := await self._send(url, MEMBERS), Miss):
-                return probe
-            if too_old := self._require(url, request.needs):
-                return too_old
-        if not (request.optional and url in self._refuses_optional):
-            query = request.query | request.optional
-            outcome = await self._send(url, replace(request, query=query))
-            if not (isinstance(outcome, Miss) and outcome.old_node_status in (400, 404, 405)):
-                return outcome
-            # A load balancer has chosen another node, or the node was downgraded.
-            if request.needs and (too_old := self._require(url, request.needs)):
-                return too_old
-            if not request.optional or outcome.old_node_status != 400:
-                return outcome
-            self._refuses_optional.add(url)
-        outcome = await self._send(url, request)
-        if not isinstance(outcome, Miss):
-            self._refuses_optional.discard(url)
-        return outcome
+        """Makes one attempt. The caller must close an event stream.
 
-    def _require(self, url: str, feature: str) -> Miss | None:
-        if feature in self.features[url]:
-            return None
-        self.avoid(url)
-        error = UnavailableError(f"{url} lacks the feature {feature!r}: upgrade the node")
-        return Miss(url, Cause.TOO_OLD, error)
-
-    async def _send(self, url: str, request: Request) -> httpx.Response | Miss:
-        """Repeats a refused request if the token or the CA has changed in its file."""
+        It repeats a refused request if the token or the CA has changed in its file.
+        """
         used = self._routes.credentials
         outcome = await self._send_once(url, request)
         if isinstance(outcome, Miss) and (is_denial(outcome.error) or is_untrusted(outcome.error)):
@@ -412,8 +370,6 @@ class Nodes:
             self.avoid(url)
         else:
             self._observe(url, response)
-        if code == "not_caught_up":
-            return NotCaughtUpError(reason)
         error = error_of(self._routes.describe(url), response, reason)
         if isinstance(error, RefusedError):
             error.code = code
@@ -526,19 +482,17 @@ class Nodes:
 
 def _fits(request: Request, response: httpx.Response) -> bool:
     """Whether the response is a node's success. Unless it is a stream, it needs its body."""
+    if not is_from_node(response):
+        return False
     if not request.expects:
         return response.status_code == 204
     kind = response.headers.get("content-type", "")
     if not (response.is_success and kind.startswith(request.expects)):
         return False
-    is_node = bool(features_of(response))
-    if not request.answer_has or (is_node and "content-length" in response.headers):
-        return True
-    try:
-        answer = response.json()
-    except ValueError:
-        # If a proxy ends a body by closing the connection, only the syntax shows that it is cut.
-        if is_node:
+    if request.expects == JSON and "content-length" not in response.headers:
+        try:
+            response.json()
+        except ValueError:
+            # If a proxy ends a body by closing the connection, only the syntax shows the cut.
             raise UnavailableError("the answer has broken off") from None
-        return False
-    return is_node or (isinstance(answer, dict) and request.answer_has in answer)
+    return True

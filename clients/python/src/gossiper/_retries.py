@@ -8,12 +8,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from ._errors import GossiperError, RefusedError
+from ._errors import GossiperError
 
 # A large write's first attempt gets this many further timeouts, and each retry twice as many.
 # Behind a load balancer, a healthy node may answer the probes for a frozen one.
 FIRST_PARTS_MAX = 3
-NOT_IMPLEMENTED = 501
 
 
 class Cause(Enum):
@@ -21,8 +20,6 @@ class Cause(Enum):
     """The URL gave no answer, or one such as 503 that may pass."""
     UNTRUSTED = auto()
     """The client has rejected the URL's certificate."""
-    TOO_OLD = auto()
-    """The node lacks a feature, and has done nothing. Another node may have the feature."""
     PAGE = auto()
     """The answer wasn't a node's, but for example a proxy's login page."""
     FINAL = auto()
@@ -40,8 +37,6 @@ class Miss:
     """The request was a write, and a node may have carried it out."""
     needs_more_time: bool = False
     """The attempt has ended although its large body may only need more time."""
-    old_node_status: int | None = None
-    """The status of a refusal by a node of version 0.4 or earlier."""
 
 
 @dataclass(frozen=True)
@@ -79,11 +74,6 @@ def next_step(policy: Policy, misses: Sequence[Miss], is_late: bool) -> Retry | 
 
     if last.cause is Cause.FINAL:
         return Fail(last.error)
-    if is_everywhere(Cause.TOO_OLD):
-        return Fail(RefusedError(str(last.error), NOT_IMPLEMENTED))
-    # An old node has done nothing, so even a request with only one attempt goes to the next URL.
-    if last.cause is Cause.TOO_OLD and not has_tried_all:
-        return Retry()
     if not policy.may_retry or (last.may_have_applied and not policy.may_repeat):
         return Fail(last.error)
     if last.needs_more_time:

@@ -5,7 +5,7 @@ from typing import Any, NamedTuple, Self
 import httpx
 
 CAUGHT_UP, CATCHING_UP, ISOLATED = "caught_up", "catching_up", "isolated"
-# Nodes of version 0.4 and earlier report nothing.
+# The state before a node has spoken.
 UNKNOWN = "unknown"
 
 
@@ -30,7 +30,7 @@ class Status(NamedTuple):
     def is_good(self) -> bool:
         """Whether a watcher has no reason to look for another node."""
         has_majority = self.members > 1 and 2 * self.members_up > self.members
-        return self.state == UNKNOWN or (self.state == CAUGHT_UP and has_majority)
+        return self.state == CAUGHT_UP and has_majority
 
     @property
     def is_caught_up_with_others(self) -> bool:
@@ -40,9 +40,7 @@ class Status(NamedTuple):
     @property
     def rank(self) -> tuple[int, int, int]:
         """Higher is better. A node without members may have lost its data, so it comes last."""
-        if self.is_caught_up_with_others:
-            return 2, self.members_up, self.members
-        return int(self.state == UNKNOWN), self.members_up, self.members
+        return self.is_caught_up_with_others, self.members_up, self.members
 
 
 def are_foreign(one: frozenset[str], other: frozenset[str]) -> bool:
@@ -50,6 +48,6 @@ def are_foreign(one: frozenset[str], other: frozenset[str]) -> bool:
     return bool(one and other) and one.isdisjoint(other)
 
 
-def features_of(response: httpx.Response) -> set[str]:
-    """Returns an empty set for a node of version 0.4 or earlier."""
-    return set(response.headers.get("gossiper-features", "").replace(",", " ").split())
+def is_from_node(response: httpx.Response) -> bool:
+    """Tells a node's answer from a proxy's page."""
+    return "gossiper-features" in response.headers

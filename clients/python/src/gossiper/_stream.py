@@ -235,8 +235,8 @@ class Stream:
     async def _connect(self, url: str) -> Connection:
         request = Request("GET", "/v1/events", self._cursor.begin(), expects=EVENTS)
         if self._nodes.idle_timeout < PATIENT:
-            request.optional = {"heartbeat": f"{max(int(self._nodes.idle_timeout / 3), 1)}s"}
-        request.optional["status"] = "true"
+            request.query["heartbeat"] = f"{max(int(self._nodes.idle_timeout / 3), 1)}s"
+        request.query["status"] = "true"
         response = self._outage.unwrap(await self._nodes.open(url, request))
         self._observe(Status.of(response))
         return Connection(url, response)

@@ -14,7 +14,6 @@ from ._arguments import (
     prefix_of,
     segment,
 )
-from ._batches import Write, write_all
 from ._cache import Cache
 from ._errors import ReachError, RefusedError
 from ._follower import Follower
@@ -34,7 +33,6 @@ from ._models import (
 )
 from ._nodes import BYTES, Request
 from ._opening import Opening
-from ._retries import NOT_IMPLEMENTED
 from ._subscription import Subscription
 from ._view import View
 from ._writes import add_condition, random_key, send_once
@@ -151,17 +149,9 @@ class Topic:
         """Removes the keys that begin with `prefix`, and returns how many the node had."""
         if not prefix_of(prefix):
             raise ValueError("the prefix is empty, which would remove all keys")
-        request = Request("DELETE", f"{self._path}/keys", {"prefix": prefix}, needs="prefix")
-        request.work_max, request.answer_has = REMOVAL_TIME_MAX, "removed"
-        try:
-            return int(json_of(await self._nodes.request(request), "removed")["removed"])
-        except RefusedError as error:
-            if error.status != NOT_IMPLEMENTED:
-                raise
-        entries = await self.entries(prefix=prefix)
-        rerun = "another run also removes the keys that were set meanwhile"
-        await write_all(self._nodes, self._path, [Write(it.key) for it in entries], rerun)
-        return len(entries)
+        path = f"{self._path}/keys"
+        request = Request("DELETE", path, {"prefix": prefix}, work_max=REMOVAL_TIME_MAX)
+        return int(json_of(await self._nodes.request(request), "removed")["removed"])
 
     async def get(self, key: str) -> str | None:
         """Returns the value of a key as text, or `None`."""
@@ -313,7 +303,7 @@ class Topic:
 
     async def _revisions(self, key: str, limit: int) -> AsyncGenerator[Revision, None]:
         path = f"{self._path}/history/{segment(key)}"
-        request = Request("GET", path, {"limit": limit}, needs="history", answer_has="changes")
+        request = Request("GET", path, {"limit": limit})
         while True:
             page = json_of(await self._nodes.request(request), "changes")
             for data in page["changes"]:
@@ -332,7 +322,6 @@ class Topic:
         wait: float,
     ) -> Request:
         request = Request(method, f"{self._path}/{path}", body=body)
-        request.answer_has = "ids" if path == "batch" else "id"
         wanted = {name: it for name, it in [("reach", reach), ("zones", zones)] if it is not None}
         if wanted:
             request.query = {**wanted, "timeout": duration("reach_timeout", wait)}

@@ -4,24 +4,15 @@ import asyncio
 import math
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
-
-import httpx
 
 from . import _clock
 from ._cursors import Event
 from ._errors import GossiperError, RefusedError, UnavailableError, log
 from ._expiries import ExpiryCheck
 from ._failures import is_untrusted
-from ._nodes import (
-    EVENTS,
-    Nodes,
-    NotCaughtUpError,
-    Request,
-    pause,
-)
+from ._nodes import EVENTS, Nodes, Request, pause
 from ._replica import Replica
-from ._status import CATCHING_UP, CAUGHT_UP, ISOLATED, UNKNOWN, Status
+from ._status import CATCHING_UP, CAUGHT_UP, ISOLATED, Status
 from ._stream import Connection, Outage
 from ._tasks import cancel
 
@@ -32,8 +23,6 @@ SILENCE = 3.0
 SURVEY = 1.0
 # The replica's timers are this exact.
 TICK = 0.25
-# A node waits up to ten seconds for a crashed member. Those that run usually answer much sooner.
-WAIT_UNTIL_CAUGHT_UP = Request("GET", "/v1/caught-up", {"timeout": "2s"}, wait=2)
 WORST = Status(ISOLATED)
 # No node can place this position, so a stream that resumes there has every tombstone.
 NOWHERE = "none"
@@ -61,12 +50,9 @@ class Watch:
         """The stream's last status. Before `live`, it can lag behind that of the node."""
         self._is_live = False
         self._has_tombstones = False
-        # The URLs that have refused to resume. A load balancer may fail every second request.
-        self._refuses_savings: set[str] = set()
         """The present stream has begun at `NOWHERE`."""
         self._failed: str | None = None
         self._better: str | None = None
-        self._waited_for: str | None = None
         self._reading: asyncio.Task[list[Event]] | None = None
         self._searching: asyncio.Task[str] | None = None
 
@@ -176,7 +162,7 @@ class Watch:
         self._nodes.pools.check_open()
         self._failed = url
         if isinstance(error, RefusedError) and error.status == 400 and self._replica.position:
-            # An older node may not understand the position, and the stream also works without it.
+            # The position may come from a cache file, and the stream also works without it.
             self._replica.position = ""
             return
         self._was_refused &= self.outage.failures > 0
@@ -193,47 +179,26 @@ class Watch:
         replica = self._replica
         request = Request("GET", "/v1/events", expects=EVENTS, is_light=True)
         request.query = {"topic": replica.patterns, "from": "latest"}
-        request.optional = {"heartbeat": "1s", "status": "true"}
+        request.query |= {"heartbeat": "1s", "status": "true"}
         if replica.prefix:
-            request.optional["prefix"] = replica.prefix
+            request.query["prefix"] = replica.prefix
+        if not replica.renewals:
+            request.query["renewals"] = "false"
+        if replica.position not in ("", NOWHERE):
+            request.query["resume"] = f"{replica.away}s"
         self._has_tombstones = replica.position == NOWHERE
         if replica.position:
             # The node then names the keys that have ended, which also counts if it is isolated.
             request.headers[b"Last-Event-ID"] = replica.position.encode()
         if self._nodes.count > 1:
             request.timeout = SILENCE * (1 + self.outage.failures)
-        # A node that can't report its status gets a moment to catch up. That lasts until a stream
-        # opens, because a load balancer may fail every second request.
-        if replica.records and self._nodes.features.get(url) == set() and self._waited_for != url:
-            with suppress(NotCaughtUpError):
-                self.outage.unwrap(await self._nodes.try_send(url, WAIT_UNTIL_CAUGHT_UP))
-            self._waited_for = url
-        response = await self._open(url, request)
-        self._connection, self._waited_for, self._reported = Connection(url, response), None, None
+        response = self.outage.unwrap(await self._nodes.open(url, request))
+        self._connection, self._reported = Connection(url, response), None
         self._connection.absorb_heartbeats(self._absorb)
-        self._status = Status.of(response) if "status" in response.url.params else Status()
-        is_old = self._status.state == UNKNOWN
-        self.silence = min(self._nodes.idle_timeout, math.inf if is_old else SILENCE)
+        self._status = Status.of(response)
+        self.silence = min(self._nodes.idle_timeout, SILENCE)
         self.outage.has_begun = True
         return self._status
-
-    async def _open(self, url: str, request: Request) -> httpx.Response:
-        """Asks the node to leave out what the replica doesn't need. Version 0.5 refuses that."""
-        replica = self._replica
-        savings = {} if replica.renewals else {"renewals": "false"}
-        if replica.position and not self._has_tombstones:
-            savings["resume"] = f"{replica.away}s"
-        if savings and url not in self._refuses_savings and self._nodes.features.get(url) != set():
-            try:
-                thrifty = replace(request, query=request.query | savings)
-                return self.outage.unwrap(await self._nodes.open(url, thrifty))
-            except RefusedError as error:
-                if error.status != 400:
-                    raise
-                self._refuses_savings.add(url)
-        response = self.outage.unwrap(await self._nodes.open(url, request))
-        self._refuses_savings.clear()
-        return response
 
     async def _choose(self) -> str:
         if self._nodes.count == 1:

@@ -12,8 +12,7 @@ from ._nodes import Nodes, Request
 def add_condition(request: Request, headers: dict[bytes, bytes]) -> None:
     if headers:
         request.headers |= headers
-        request.needs = "conditions"
-        # Behind a load balancer, this makes a node refuse the write if it would ignore the header.
+        # This makes a node refuse the write if it is so old that it would ignore the header.
         request.query["conditional"] = "true"
 
 
