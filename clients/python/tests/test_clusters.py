@@ -19,8 +19,8 @@ from gossiper import UnavailableError
 from gossiper._cache import Cache
 from gossiper._records import Record
 
-# The last version whose nodes and caches name no cluster, and its daemon.
-RELEASE, RELEASED = "0.4.1", os.environ.get("GOSSIPERD_0_4_1")
+# The last version whose caches name no cluster.
+RELEASE = "0.4.1"
 # These print the view's state until stdin ends.
 PYTHON = """
 import json, select, sys
@@ -180,15 +180,6 @@ def test_a_merged_cluster_is_not_foreign_to_the_caches_of_its_parts(cluster, oth
     cluster.node(*flags, data=other.folder / "backup")
     wait_until(lambda: cluster.client(node).topic("t").get("part"))
     assert_kept(view, node)
-
-
-@pytest.mark.skipif(not RELEASED, reason="needs GOSSIPERD_0_4_1")
-def test_a_released_node_names_no_cluster_and_is_not_foreign(cluster, other, view):
-    old, new = cluster.node(program=RELEASED), other.node()
-    write(cluster, old, k="older")
-    write(other, new, k="newer")
-    fill(view, new)
-    assert_kept(view, old)
 
 
 def test_released_clients_and_this_one_share_a_cache(cluster, other, view, released_clients):

@@ -14,14 +14,18 @@ import time
 import uuid
 from contextlib import suppress
 
+import aiohappyeyeballs
 import anyio
 import pytest
+from aiohttp import TCPConnector
 from cluster import Cluster
 
-from gossiper import Gossiper, _addresses, _clock, _hold, _tasks
+from gossiper import Gossiper, _clock, _hold, _tasks
 
 # This only ends the wait for a socket or a task that has leaked.
 PATIENCE = 20
+# Stands for the port of an address that drops all packets. Nothing is sent there.
+SILENT = -1
 
 
 class Turns(selectors.DefaultSelector):
@@ -87,10 +91,10 @@ async def get(gossiper):
 
 
 async def exchange(gossiper):
-    """Here, a cancellation reaches httpx at once. The other calls pass it on a few turns later."""
+    """Here, a cancellation reaches aiohttp at once. Other calls pass it on a few turns later."""
     [(url, http)] = (await gossiper._nodes.pools.current()).http.items()
     for _ in range(2):
-        await http.get(f"{url}/v1/members")
+        await (await http.send("GET", f"{url}/v1/members", {})).read(lambda: None)
 
 
 async def set_key(gossiper):
@@ -171,6 +175,7 @@ def skip_time(monkeypatch):
     skipped, now = [], time.monotonic
     monkeypatch.setattr(time, "monotonic", lambda: now() + sum(skipped))
     monkeypatch.setattr(_clock, "now", time.monotonic)
+    monkeypatch.setattr("aiohttp.connector.monotonic", time.monotonic)
     return lambda: skipped.append(6)
 
 
@@ -225,50 +230,34 @@ def test_a_cancelled_call_leaves_nothing(routes, no_collector, skip_time, route,
     assert not problems
 
 
-def test_a_cancelled_view_with_tls_leaves_nothing_after_a_race(
-    routes, no_collector, skip_time, monkeypatch
+@pytest.mark.parametrize(("route", "call"), [("plain", exchange), ("tls", view)])
+def test_a_cancelled_race_of_addresses_leaves_nothing(
+    routes, no_collector, skip_time, monkeypatch, route, call
 ):
-    """The node's certificate has only an IP address, so that address takes the path of a name."""
-    monkeypatch.setattr("gossiper._transport.is_name", lambda _: True)
-    test_a_cancelled_call_leaves_nothing(routes, no_collector, skip_time, "tls", view, "asyncio")
-
-
-def test_a_cancelled_race_of_addresses_leaves_nothing(no_collector, monkeypatch):
     """The first address is silent, the second one refuses, and the third one accepts."""
-    monkeypatch.setattr(_addresses, "NEXT_ADDRESS_AFTER", 0.001)
-    turns = Turns()
+    resolve, race = TCPConnector._resolve_host, aiohappyeyeballs.start_connection
+    sock_connect = asyncio.SelectorEventLoop.sock_connect
 
-    async def main(silent, refusing, accepting):
-        loop = asyncio.get_running_loop()
-        sock_connect = loop.sock_connect
+    async def resolve_to_three(*args, **options):
+        (accepting,) = await resolve(*args, **options)
+        return [accepting | {"port": SILENT}, accepting | {"port": refusing}, accepting]
 
-        async def resolve(*_, **__):
-            targets = [silent, refusing, accepting]
-            return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", it) for it in targets]
+    async def connect(loop, candidate, target):
+        is_silent = target[1] == SILENT
+        await (loop.create_future() if is_silent else sock_connect(loop, candidate, target))
 
-        async def connect(candidate, target):
-            await (loop.create_future() if target is silent else sock_connect(candidate, target))
+    def race_quickly(**options):
+        return race(**options | {"happy_eyeballs_delay": 0.001})
 
-        async def race():
-            with await _addresses.connect_first("node.test", 80) as winner:
-                assert winner.getpeername() == accepting
-
-        loop.getaddrinfo, loop.sock_connect = resolve, connect
-        before = sockets()
-        for number in itertools.count():
-            was_reached = await run_until_turn(turns, number, "asyncio twice", race)
-            assert sockets() <= before
-            assert asyncio.all_tasks() == {asyncio.current_task()}
-            if not was_reached:
-                return number
-
-    with (
-        socket.socket() as closed,
-        socket.create_server(("127.0.0.1", 0)) as listener,
-        asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(turns)) as runner,
-    ):
+    monkeypatch.setattr(TCPConnector, "_resolve_host", resolve_to_three)
+    monkeypatch.setattr(asyncio.SelectorEventLoop, "sock_connect", connect)
+    monkeypatch.setattr(aiohappyeyeballs, "start_connection", race_quickly)
+    with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        assert runner.run(main(object(), closed.getsockname(), listener.getsockname())) > 5
+        refusing = closed.getsockname()[1]
+        test_a_cancelled_call_leaves_nothing(
+            routes, no_collector, skip_time, route, call, "asyncio twice"
+        )
 
 
 @pytest.mark.parametrize("runner", ["asyncio", "uvloop"])
@@ -281,7 +270,7 @@ def test_an_upload_that_is_cancelled_twice_leaves_no_socket(no_collector, second
         url = f"http://127.0.0.1:{listener.getsockname()[1]}"
         async with Gossiper(url, timeout=120, trust_env=False) as gossiper:
             http = (await gossiper._nodes.pools.current()).http[url]
-            upload = asyncio.create_task(http.put(url, content=bytes(20_000_000)))
+            upload = asyncio.create_task(http.send("PUT", url, {}, bytes(20_000_000)))
             peer, _ = await loop.sock_accept(listener)
             with peer:
                 while b"\0" not in await loop.sock_recv(peer, 1000):

@@ -89,7 +89,7 @@ def test_an_acknowledgement_does_not_keep_a_reader_at_a_hung_node(cluster: Clust
 def test_a_low_idle_timeout_asks_for_heartbeats_to_match(
     cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
-    caplog.set_level("INFO", "httpx")
+    caplog.set_level("DEBUG", "gossiper.http")
     with cluster.client(cluster.node(), idle_timeout=7).messages("t"):
         assert "heartbeat=2s" in caplog.text
 

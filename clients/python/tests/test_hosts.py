@@ -98,12 +98,12 @@ def test_a_log_handler_cannot_deadlock_the_client_with_itself(cluster, caplog):
             except GossiperError as error:
                 errors.append(str(error))
 
-    caplog.set_level("INFO", "httpx")
-    logging.getLogger("httpx").addHandler(handler := Handler())
+    caplog.set_level("DEBUG", "gossiper.http")
+    logging.getLogger("gossiper.http").addHandler(handler := Handler())
     try:
         gossiper.members()
     finally:
-        logging.getLogger("httpx").removeHandler(handler)
+        logging.getLogger("gossiper.http").removeHandler(handler)
     assert "its own thread" in errors[0]
 
 
@@ -162,8 +162,8 @@ def test_a_child_inherits_no_import_lock_from_the_threads_of_a_client(cluster, c
         sys.path.append({str(cluster.folder)!r})
         gossiper, importing, _forks.WAIT_MAX = Gossiper(URL, timeout=60), threading.Event(), 60
         # The filter runs on the thread that sends the request.
-        logging.getLogger("httpx").setLevel("INFO")
-        logging.getLogger("httpx").addFilter(lambda _: not __import__("slow"))
+        logging.getLogger("gossiper.http").setLevel("DEBUG")
+        logging.getLogger("gossiper.http").addFilter(lambda _: not __import__("slow"))
         caller = threading.Thread(target=lambda: {call})
         caller.start()
         importing.wait()
@@ -191,8 +191,8 @@ def test_gevent_patches_only_after_the_import_of_a_view(cluster):
         sys.path.append({str(cluster.folder)!r})
         importing, _forks.WAIT_MAX = SimpleQueue(), 60
         view = Gossiper(URL, timeout=60).topic("t").view()
-        parent, log = os.getpid(), logging.getLogger("httpx")
-        log.setLevel("INFO")
+        parent, log = os.getpid(), logging.getLogger("gossiper.http")
+        log.setLevel("DEBUG")
         log.addFilter(lambda _: os.getpid() != parent and not __import__("slow"))
         # A worker of gunicorn patches while its view connects again.
         if os.fork() == 0:
@@ -256,7 +256,7 @@ def test_gevent_can_patch_after_a_client_with_tls_was_created(cluster):
     after = f"""
         assert gossiper.members()
 
-        # For a subclass, such as that of `truststore`, anyio starts a thread.
+        # `truststore` has such a subclass.
         import ssl
         context = type("Context", (ssl.SSLContext,), {{}})(ssl.PROTOCOL_TLS_CLIENT)
         context.load_verify_locations({ca_file!r})
@@ -313,3 +313,61 @@ def test_a_queue_does_not_wait_for_a_hung_node_request_by_request():
         assert len(connections) < 20
 
     asyncio.run(main())
+
+
+def test_a_context_from_before_the_patch_of_gevent_still_verifies(cluster):
+    before = """
+        import ssl
+        from gossiper import UnavailableError
+        from gossiper.sync import Gossiper
+        clients = [Gossiper(URL), Gossiper(URL, verify=ssl.create_default_context())]
+    """
+    after = """
+        for gossiper in clients:
+            try:
+                raise SystemExit(f"a stranger has answered: {gossiper.members()}")
+            except UnavailableError as error:
+                assert "certificate verify failed" in str(error), error
+    """
+    assert run(cluster.tls_node().url, QUIET, before, PATCH, after) == ""
+
+
+def test_clients_that_are_never_closed_print_nothing(cluster):
+    program = """
+        import asyncio, gc
+        from gossiper import Gossiper, sync
+
+        async def drop_a_client():
+            await Gossiper(URL, timeout=60).members()
+            gc.collect()
+
+        asyncio.run(drop_a_client())
+        blocking = sync.Gossiper(URL, timeout=60).topic("t")
+        blocking.set("k", "v")
+        view, messages = blocking.view(), blocking.messages().__enter__()
+        unclosed = Gossiper(URL, timeout=60)
+        asyncio.new_event_loop().run_until_complete(unclosed.members())
+    """
+    assert run(cluster.node().url, program) == ""
+
+
+def test_a_child_that_exits_leaves_the_tls_connections_of_its_parent_alone(cluster):
+    node = cluster.tls_node()
+    program = f"""
+        import gc, os, sys
+        from gossiper.sync import Gossiper
+
+        gossiper = Gossiper(URL, ca_file={str(cluster.folder / "ca.pem")!r}, timeout=60)
+        topic = gossiper.topic("t")
+        messages = topic.messages().__enter__()
+        topic.set("k", "v")
+        if os.fork() == 0:
+            del gossiper, topic, messages
+            gc.collect()
+            sys.exit()
+        assert os.wait()[1] == 0
+        topic.set("k", "w", retry=False)
+        assert [next(messages).text for _ in range(2)] == ["v", "w"]
+    """
+    (warning,) = run(node.url, program).splitlines()
+    assert "subscribe after the fork" in warning

@@ -4,6 +4,8 @@ import os
 import ssl
 
 import pytest
+from cluster import wait_until
+from tunnel import Tunnel
 
 from gossiper import Gossiper, RefusedError, UnavailableError
 from gossiper._proxies import proxy_for
@@ -96,3 +98,53 @@ def test_mistakes_with_tls_name_their_cause(cluster, caplog):
     assert "doesn't use TLS" in caplog.text
     with pytest.raises(UnavailableError, match="write http://"):
         cluster.client(f"https://{node.address}", retry_for=0).members()
+
+
+@pytest.mark.parametrize("is_secure", [False, True])
+@pytest.mark.parametrize("scheme", ["socks5", "socks5h"])
+def test_a_socks_proxy_carries_requests_and_streams(cluster, monkeypatch, scheme, is_secure):
+    node, ca = cluster.tls_node() if is_secure else cluster.node(), cluster.folder / "ca.pem"
+    proxy = cluster.enter_context(Tunnel(node))
+    proxy.serve_all(monkeypatch, f"{scheme}://me:hunter2@{proxy.address}")
+    topic = cluster.client(node, ca_file=ca if is_secure else None).topic("t")
+    view = topic.view()
+    topic.set("k", "v")
+    wait_until(lambda: view.get("k") == "v")
+    assert set(proxy.visits) == {(node.address, "me:hunter2")}
+
+
+def test_a_socks_proxy_resolves_the_name_and_its_failure_leaves_no_doubt(cluster, monkeypatch):
+    proxy = cluster.enter_context(Tunnel(None))
+    monkeypatch.setenv("ALL_PROXY", f"socks5://me:hunter2@{proxy.address}")
+    with pytest.raises(UnavailableError, match="from ALL_PROXY") as caught:
+        cluster.client("http://node.test", retry_for=0).topic("t").set("k", "v")
+    assert "hunter2" not in str(caught.value) and "take effect" not in str(caught.value)
+    assert proxy.visits == [("node.test:80", "me:hunter2")]
+
+
+def test_a_tunnel_through_a_proxy_still_verifies_the_node(cluster, monkeypatch):
+    node = cluster.tls_node()
+    proxy = cluster.enter_context(Tunnel(node))
+    proxy.serve_all(monkeypatch, f"http://me:hunter2@{proxy.address}")
+    assert cluster.client(node, ca_file=cluster.folder / "ca.pem").members()
+    assert proxy.visits == [(node.address, "me:hunter2")]
+    with pytest.raises(UnavailableError, match="pass ca_file"):
+        cluster.client(node, retry_for=1e9).members()
+
+
+def test_a_password_in_the_url_is_sent_but_not_shown(cluster):
+    def answer(request):
+        seen.append(request.headers["authorization"])
+        request.send_error(403)
+
+    seen = []
+    with pytest.raises(RefusedError) as caught:
+        cluster.client(cluster.fake(answer).replace("//", "//me:hunter%32@")).members()
+    assert seen == ["Basic bWU6aHVudGVyMg=="] and "hunter" not in str(caught.value)
+
+
+def test_verification_is_off_only_on_request(cluster):
+    node = cluster.tls_node()
+    assert cluster.client(node, verify=False).members()
+    with pytest.raises(TypeError, match="pass ca_file"):
+        Gossiper(node.url, verify=str(cluster.folder / "ca.pem"))

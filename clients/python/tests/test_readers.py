@@ -56,7 +56,7 @@ def test_concurrent_acknowledgements_share_a_request(cluster, caplog):
             await gossiper.topic("t").publish_batch(map(str, range(101)))
             messages = gossiper.messages("t", reader="r", auto_confirm=False)
             batch = [await anext(messages) for _ in range(100)]
-            caplog.set_level("INFO", "httpx")
+            caplog.set_level("DEBUG", "gossiper.http")
             await asyncio.gather(*map(messages.confirm, batch))
 
     node = cluster.node()

@@ -2,13 +2,14 @@
 
 import asyncio
 import queue
+from urllib.parse import urlsplit
 
-import httpx
 import pytest
 from cluster import wait_until
 
 from gossiper import Gossiper, _blocking_view
 from gossiper._cache import Cache
+from gossiper._http import Session
 from gossiper._replica import Replica
 from gossiper._search import Search
 
@@ -38,10 +39,10 @@ def surprise(monkeypatch, caplog):
 
 
 def fail_requests(surprise, method, path, count=1):
-    def only(_, request):
-        return request.method == method and request.url.path.startswith(path)
+    def only(_, actual_method, url, *rest):
+        return actual_method == method and urlsplit(url).path.startswith(path)
 
-    return surprise(httpx.AsyncHTTPTransport, "handle_async_request", count, only)
+    return surprise(Session, "send", count, only)
 
 
 def test_a_hold_renews_its_key_again(cluster, surprise):

@@ -1,4 +1,4 @@
-"""A closed subscription leaves no task behind, even if httpx loses a cancellation."""
+"""A closed subscription leaves no task behind, even if aiohttp loses a cancellation."""
 
 import asyncio
 from contextlib import suppress

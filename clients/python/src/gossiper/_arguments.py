@@ -1,11 +1,12 @@
 """Checks what the application passes, and converts it to its form in HTTP."""
 
+import base64
 import math
 import re
 from contextlib import suppress
 from urllib.parse import quote
 
-import httpx
+from yarl import URL
 
 
 def segment(name: str) -> str:
@@ -16,12 +17,12 @@ def segment(name: str) -> str:
     return quote(name, safe="")
 
 
-def header(what: str, value: str) -> bytes:
+def header(what: str, value: str) -> str:
     if not isinstance(value, str):
         raise TypeError(f"{what} must be str, but got {type(value).__name__}")
     if not value or not value.isprintable() or value != value.strip():
         raise ValueError(f"{what} must be printable, not empty, and without spaces around it")
-    return value.encode()
+    return value
 
 
 def patterns_of(patterns: tuple[str, ...]) -> list[str]:
@@ -36,13 +37,13 @@ def prefix_of(prefix: str) -> str:
     return prefix
 
 
-def condition(if_match: str | None, if_absent: bool) -> dict[bytes, bytes]:
+def condition(if_match: str | None, if_absent: bool) -> dict[str, str]:
     if if_absent and if_match is not None:
         raise ValueError("a write takes if_match or if_absent, not both")
     if if_match is None:
-        return {b"If-None-Match": b"*"} if if_absent else {}
-    id = header("if_match", if_match).strip(b'"')
-    return {b"If-Match": id if id == b"*" else b'"%s"' % id}
+        return {"If-None-Match": "*"} if if_absent else {}
+    id = header("if_match", if_match).strip('"')
+    return {"If-Match": id if id == "*" else f'"{id}"'}
 
 
 def encode(payload: str | bytes) -> bytes:
@@ -64,13 +65,13 @@ def duration(what: str, value: float) -> str:
     return f"{math.ceil(value * 1000)}ms"
 
 
-def split_login(text: str) -> tuple[str, tuple[str, str] | None]:
-    """Checks a URL, and takes the user and password out, so that logs don't show them."""
-    with suppress(httpx.InvalidURL):
-        url = httpx.URL(text)
-        has_address = url.host and 0 <= (url.port or 0) < 2**16
-        if url.scheme in ("http", "https") and has_address and set(text).isdisjoint("?#, "):
-            login = (url.username, url.password) if url.userinfo else None
-            return str(url.copy_with(userinfo=b"")).rstrip("/"), login
+def split_login(text: str) -> tuple[str, dict[str, str]]:
+    """Checks a URL, and moves its user and password to a header, so that logs don't show them."""
+    with suppress(ValueError):
+        url = URL(text)
+        if url.scheme in ("http", "https") and url.host and set(text).isdisjoint("?#, "):
+            login = f"{url.user or ''}:{url.password or ''}"
+            basic = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
+            return str(url.with_user(None)).rstrip("/"), basic if login != ":" else {}
     shown = re.sub(r"//.*@", "//", text)
     raise ValueError(f"expected a URL such as http://127.0.0.1:8080, but got {shown!r}")

@@ -3,9 +3,8 @@
 import re
 import ssl
 
-import httpx
-
 from ._errors import ConflictError, GossiperError, RefusedError, UnavailableError
+from ._http import ConnectError, Response
 from ._retries import Cause, Miss
 
 # The topic has used up its space. Another node would accept the write only to replicate it back.
@@ -38,7 +37,7 @@ def describe(error: Exception, seconds: float) -> str:
     return reason
 
 
-def reason_and_code(response: httpx.Response) -> tuple[str | None, str | None]:
+def reason_and_code(response: Response) -> tuple[str | None, str | None]:
     """Reads a node's error. Other answers have no reason."""
     try:
         body = response.json()
@@ -48,11 +47,11 @@ def reason_and_code(response: httpx.Response) -> tuple[str | None, str | None]:
     return reason, code if isinstance(code := body.get("code"), str) else None
 
 
-def error_of(url: str, response: httpx.Response, reason: str | None) -> GossiperError:
+def error_of(url: str, response: Response, reason: str | None) -> GossiperError:
     status = response.status_code
-    if response.has_redirect_location:
+    if 300 <= status < 400 and "location" in response.headers:
         return GossiperError(f"{url} redirects to {response.headers['location']}")
-    if not response.is_error:
+    if status < 400:
         return GossiperError(f"{url} doesn't answer like a node of version {OLDEST_NODE} or later")
     if (status >= 500 and status != INSUFFICIENT_STORAGE) or status in (408, 429):
         return UnavailableError(f"{reason or response.reason_phrase} (HTTP {status})")
@@ -68,7 +67,7 @@ def error_of(url: str, response: httpx.Response, reason: str | None) -> Gossiper
 def miss_of(
     url: str,
     error: GossiperError,
-    response: httpx.Response | None,
+    response: Response | None,
     *,
     is_write: bool,
     is_batch: bool,
@@ -91,13 +90,11 @@ def miss_of(
     )
 
 
-def _may_have_applied(
-    error: GossiperError, response: httpx.Response | None, is_batch: bool
-) -> bool:
+def _may_have_applied(error: GossiperError, response: Response | None, is_batch: bool) -> bool:
     """Whether a node may have carried out a request that has failed with this error."""
     if response is None:
         # The error of a closed client has no cause.
-        return not isinstance(error.__cause__, httpx.ConnectError | httpx.ProxyError | None)
+        return not isinstance(error.__cause__, ConnectError | None)
     if isinstance(error, RefusedError) and PARTLY_STORED.search(error.reason):
         return True
     status = response.status_code

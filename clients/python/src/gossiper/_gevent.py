@@ -81,13 +81,6 @@ class Selector(StepSelector, selectors.PollSelector):
 
     _selector_cls = monkey.get_original("select", "poll")
 
-    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        # For some TLS contexts, anyio starts a "thread", which is a greenlet of this one.
-        hub_loop: Any = gevent.get_hub().loop
-        while len(hub_loop._callbacks) > 0:
-            gevent.sleep(0)
-        return super().select(timeout)
-
 
 class EventLoop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:

@@ -6,12 +6,11 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Self
 
-import httpx
-
 from . import _clock
 from ._arguments import duration
 from ._errors import GossiperError, UnavailableError, log, warn_of
 from ._failures import is_untrusted
+from ._http import Response
 from ._nodes import Nodes, Request, backoff
 from ._pools import Pool
 from ._renewals import Lane
@@ -198,7 +197,7 @@ class Hold:
         lane.lonely = lonely
         return stored_at
 
-    async def _send(self, url: str, request: Request) -> httpx.Response:
+    async def _send(self, url: str, request: Request) -> Response:
         try:
             outcome = await self._nodes.try_send(url, request)
         except asyncio.CancelledError:  # The program has cancelled all its tasks.

@@ -5,10 +5,9 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import NamedTuple
 
-import httpx
-
 from . import _clock
 from ._errors import UnavailableError
+from ._http import Response
 from ._models import Change, change_of, json_of
 from ._nodes import Nodes, Request, pause
 from ._status import CAUGHT_UP, Status
@@ -90,7 +89,7 @@ class Listing:
             request.query["after"] = page["next"]
 
 
-def _check_page(response: httpx.Response) -> None:
+def _check_page(response: Response) -> None:
     """Leaving out a damaged key would make it look absent."""
     for entry in json_of(response, "keys")["keys"]:
         if entry.get("damaged"):

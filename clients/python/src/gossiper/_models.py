@@ -7,9 +7,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
-import httpx
-
 from ._errors import GossiperError
+from ._http import Response
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,7 +140,7 @@ class Member:
     zone: str | None = None
 
 
-def json_of(response: httpx.Response, field: str) -> dict[str, Any]:
+def json_of(response: Response, field: str) -> dict[str, Any]:
     """Parses an answer. A node's answer always has `field`."""
     with suppress(ValueError):
         answer = response.json()

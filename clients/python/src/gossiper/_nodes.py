@@ -10,8 +10,6 @@ from functools import partial
 from typing import Any, TypeVar
 from urllib.parse import urlencode
 
-import httpx
-
 from . import _clock
 from ._choice import KNOWN_FOR, REFUSED, choose
 from ._errors import GossiperError, RefusedError, UnavailableError, log
@@ -23,6 +21,7 @@ from ._failures import (
     miss_of,
     reason_and_code,
 )
+from ._http import LinkError, Response
 from ._pools import Pool, Pools
 from ._probes import Probes
 from ._retries import Cause, Fail, Miss, Pause, Policy, leaves_doubt, next_step, parts_max
@@ -30,7 +29,6 @@ from ._routes import Routes
 from ._search import STRANDED_FOR, Search
 from ._status import ISOLATED, Status, is_from_node
 from ._tasks import cancel
-from ._transport import LIGHT
 from ._vigil import Vigil
 
 T = TypeVar("T")
@@ -42,6 +40,8 @@ PAUSE_MIN, PAUSE_MAX = 0.05, 2.0
 LAST_LOOK = 0.5
 # A turn ends after these seconds, so that a hung node behind a load balancer can't take all turns.
 OPENING_TURN = 1.0
+# A node refuses a longer URL.
+URL_MAX = 65_536
 
 
 @dataclass
@@ -50,19 +50,17 @@ class Request:
     path: str
     query: dict[str, Any] = field(default_factory=dict)
     body: bytes | None = None
-    headers: dict[bytes, bytes] = field(default_factory=dict)
+    headers: dict[str, str] = field(default_factory=dict)
     expects: str | None = JSON
     """The type of the answer, or `None` if it has no content."""
     wait: float = 0
     """How long the node may hold its answer back on purpose."""
-    check: Callable[[httpx.Response], None] = lambda _: None
+    check: Callable[[Response], None] = lambda _: None
     """Raises `UnavailableError` if another node may have a better answer."""
     timeout: float = math.inf
     """A limit for the whole of one attempt, if it is below the client's limit for silence."""
     parts_max: float = 0
     """For how many parts of a large body the attempt gets another timeout."""
-    is_light: bool = False
-    """The stream's reader wants to absorb heartbeats."""
     work_max: float = 0
     """How long the node may work on the request, provided that it answers probes meanwhile."""
     is_idempotent: bool = False
@@ -73,7 +71,7 @@ class Request:
     @property
     def may_repeat(self) -> bool:
         """Whether it may be sent again although a node may have carried it out."""
-        return self.method == "GET" or self.is_idempotent or b"Idempotency-Key" in self.headers
+        return self.method == "GET" or self.is_idempotent or "Idempotency-Key" in self.headers
 
     @property
     def may_move(self) -> bool:
@@ -94,7 +92,7 @@ async def pause(failures: int) -> None:
 
 
 async def _within(seconds: float, work: Coroutine[Any, Any, T], silence: Callable[[], float]) -> T:
-    """`asyncio.timeout` cancels only once, and with anyio 3 it lets `CancelledError` escape.
+    """`asyncio.timeout` cancels only once, and aiohttp can lose that cancellation.
 
     `silence` returns the time since the work's last sign of life, which restarts the limit.
     """
@@ -145,7 +143,7 @@ class Nodes:
         self._stranded: dict[str, float] = {}
         """For each isolated node, until when callers don't wait for a search."""
         self._routes = routes
-        self._urls = list(routes.logins)
+        self._urls = list(routes.proxies)
         self._failures: dict[str, str] = {}
         """Why each node has failed, since the last answer of any node."""
 
@@ -237,7 +235,7 @@ class Nodes:
             log.warning("%s is isolated; moving to %s", url, better)
             self._urls = [better, *(it for it in self._urls if it not in (url, better)), url]
 
-    def _observe(self, url: str, response: httpx.Response) -> None:
+    def _observe(self, url: str, response: Response) -> None:
         self._known_until[url] = _clock.now() + KNOWN_FOR
         if self.count > 1 and Status.of(response).state == ISOLATED:
             self._isolated.add(url)
@@ -261,7 +259,7 @@ class Nodes:
         left = max(seconds - spent, min(seconds, LAST_LOOK))
         try:
             result = await _within(left, work(), silence)
-        except (httpx.RequestError, OSError, UnavailableError) as error:
+        except (LinkError, TimeoutError, UnavailableError) as error:
             self.avoid(url)
             failure = f"{self._routes.describe(url)}: {describe(error, seconds)}"
             self._failures[url] = failure
@@ -269,7 +267,7 @@ class Nodes:
         self._failures.clear()
         return result
 
-    async def open(self, url: str, request: Request) -> httpx.Response | Miss:
+    async def open(self, url: str, request: Request) -> Response | Miss:
         """Waits for a turn, and tries once to open an event stream. The caller must close it."""
         turns = (await self.pools.current()).openings[url]
         await turns.acquire()
@@ -279,14 +277,14 @@ class Nodes:
             turn.callback(asyncio.get_running_loop().call_later(OPENING_TURN, turn.close).cancel)
             return await self.try_send(url, request)
 
-    async def send(self, url: str, request: Request) -> httpx.Response:
+    async def send(self, url: str, request: Request) -> Response:
         """Like `try_send`, for callers that need only the error of a miss."""
         outcome = await self.try_send(url, request)
         if isinstance(outcome, Miss):
             raise outcome.error
         return outcome
 
-    async def try_send(self, url: str, request: Request) -> httpx.Response | Miss:
+    async def try_send(self, url: str, request: Request) -> Response | Miss:
         """Makes one attempt. The caller must close an event stream.
 
         It repeats a refused request if the token or the CA has changed in its file.
@@ -299,35 +297,25 @@ class Nodes:
                 return await self._send_once(url, request)
         return outcome
 
-    async def _send_once(self, url: str, request: Request) -> httpx.Response | Miss:
+    async def _send_once(self, url: str, request: Request) -> Response | Miss:
         pool = await self.pools.current()
-        http = pool.http[url]
-        # With `params`, httpx 0.27.0 would send the name `a%20b` as `a b`.
         query = f"?{urlencode(request.query, doseq=True)}" if request.query else ""
-        try:
-            target = httpx.URL(url + request.path + query)
-        except httpx.InvalidURL as error:
-            raise ValueError(f"the names or patterns don't fit into a URL: {error}") from None
-        is_stream = request.expects == EVENTS
-        # A proxy that compresses a stream can hold events back.
-        encoding = {b"accept-encoding": b"identity"} if is_stream else {}
-        built = http.build_request(
-            request.method,
-            target,
-            content=request.body,
-            headers=self._routes.headers | encoding | request.headers,
-            extensions={LIGHT: request.is_light},
-        )
+        if len(target := url + request.path + query) > URL_MAX:
+            raise ValueError("the names or patterns don't fit into a URL")
+        headers = self._routes.headers_for(url) | request.headers
+        if is_stream := request.expects == EVENTS:
+            # A proxy that compresses a stream can hold events back.
+            headers["Accept-Encoding"] = "identity"
 
         timeout = min(self.timeout, request.timeout)
         vigil = Vigil(timeout, len(request.body or b""), request.parts_max, request.work_max)
         silence = (lambda: math.inf) if request.timeout < self.timeout else vigil.silence
-        response: httpx.Response | None = None
+        response: Response | None = None
         fits = False
 
-        async def exchange() -> httpx.Response:
+        async def exchange() -> Response:
             nonlocal response, fits
-            answer = http.send(built, auth=self._routes.logins[url], stream=True)
+            answer = pool.http[url].send(request.method, target, headers, request.body)
             if vigil.is_long:
                 others = [partial(self._answers, pool, it) for it in self._urls if it != url]
                 response = await vigil.wait(answer, partial(self._answers, pool, url), [*others])
@@ -363,7 +351,7 @@ class Nodes:
             self._search(pool, url)
         return response
 
-    def _error_of(self, url: str, response: httpx.Response) -> GossiperError:
+    def _error_of(self, url: str, response: Response) -> GossiperError:
         """Takes note of an answer that isn't a node's success, and returns its error."""
         reason, code = (None, None) if response.is_success else reason_and_code(response)
         if reason is None:
@@ -378,11 +366,9 @@ class Nodes:
     async def _answers(self, pool: Pool, url: str) -> bool:
         """Whether a probe is answered, even by a proxy's error. It has no time limit."""
         try:
-            await pool.http[url].get(
-                url + MEMBERS.path, headers=self._routes.headers, auth=self._routes.logins[url]
-            )
-        except (httpx.RequestError, OSError, RuntimeError):
-            # A client that was closed meanwhile raises `RuntimeError`.
+            headers = self._routes.headers_for(url)
+            await (await pool.http[url].send("GET", url + MEMBERS.path, headers)).read(lambda: None)
+        except LinkError:
             return False
         except Exception:
             log.exception("can't ask %s for its status", url)
@@ -391,7 +377,7 @@ class Nodes:
 
     async def request(
         self, request: Request, *, retry: bool = True, retry_for: float | None = None
-    ) -> httpx.Response:
+    ) -> Response:
         """Retries until the time is up, and at least until there was one attempt per node."""
         policy = Policy(self.count, retry, request.may_repeat)
         seconds = self.retry_for if retry_for is None else retry_for
@@ -404,7 +390,7 @@ class Nodes:
 
     async def _retry(
         self, request: Request, policy: Policy, seconds: float, misses: list[Miss]
-    ) -> httpx.Response:
+    ) -> Response:
         """Carries out the steps that `next_step` chooses, and adds each miss to `misses`."""
         start = _clock.now()
         pool = await self.pools.current()
@@ -434,7 +420,7 @@ class Nodes:
 
     async def _choose_and_send(
         self, request: Request, tried: set[str]
-    ) -> tuple[str, httpx.Response | Miss]:
+    ) -> tuple[str, Response | Miss]:
         """Makes one attempt at the best node. Returns the node's URL, and the outcome."""
         url = self.current
         try:
@@ -446,9 +432,7 @@ class Nodes:
         tried.add(url := self.current)
         return url, await self.try_send(url, request)
 
-    async def _leave_after(
-        self, request: Request, url: str, outcome: httpx.Response | Miss
-    ) -> bool:
+    async def _leave_after(self, request: Request, url: str, outcome: Response | Miss) -> bool:
         """Leaves an isolated node that has answered. Returns whether the client has moved."""
         if isinstance(outcome, Miss):
             # An isolated node can also be wrong about a missing key.
@@ -480,7 +464,7 @@ class Nodes:
             raise UnavailableError(failures[-1])
 
 
-def _fits(request: Request, response: httpx.Response) -> bool:
+def _fits(request: Request, response: Response) -> bool:
     """Whether the response is a node's success. Unless it is a stream, it needs its body."""
     if not is_from_node(response):
         return False

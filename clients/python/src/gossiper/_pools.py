@@ -54,8 +54,8 @@ class Pool:
 
     def __init__(self, routes: Routes, max_requests: int) -> None:
         self.home = Home.current()
-        clients = {proxy: routes.new_client(proxy) for proxy in set(routes.proxies.values())}
-        self.http = {url: clients[proxy] for url, proxy in routes.proxies.items()}
+        sessions = {proxy: routes.new_session(proxy) for proxy in set(routes.proxies.values())}
+        self.http = {url: sessions[proxy] for url, proxy in routes.proxies.items()}
         self.subscriptions: set[Closable] = set()
         self.residents: dict[int, Closable] = {}
         """Views and holds, by `id`. A view is a mapping, so it has no hash."""
@@ -96,8 +96,8 @@ class Pool:
             await asyncio.gather(*(search.aclose() for search in self.searches.values()))
         finally:
             self.is_closed = True
-            for client in self.http.values():
-                await client.aclose()
+            for session in self.http.values():
+                await session.aclose()
 
 
 class Pools:

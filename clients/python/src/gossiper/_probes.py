@@ -4,9 +4,8 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, NamedTuple
 
-import httpx
-
 from . import _clock
+from ._http import Response
 from ._pools import Home
 from ._tasks import Shared
 
@@ -15,7 +14,7 @@ SHARED_FOR = 1.0
 
 
 class Probe(NamedTuple):
-    answer: Shared[httpx.Response]
+    answer: Shared[Response]
     until: float
 
 
@@ -25,11 +24,11 @@ class Probes:
     A probe is listed only while it has a caller, so no answer is cached.
     """
 
-    def __init__(self, send: Callable[[str], Coroutine[Any, Any, httpx.Response]]) -> None:
+    def __init__(self, send: Callable[[str], Coroutine[Any, Any, Response]]) -> None:
         self._send = send
         self._open: dict[tuple[Home, str], Probe] = {}
 
-    async def ask(self, url: str) -> httpx.Response:
+    async def ask(self, url: str) -> Response:
         """The request ends when its last caller is cancelled."""
         key, now = (Home.current(), url), _clock.now()
         probe = self._open.get(key)
@@ -38,6 +37,6 @@ class Probes:
             probe = self._open[key] = Probe(answer, now + SHARED_FOR)
         return await probe.answer.result()
 
-    def _unlist(self, key: tuple[Home, str], answer: Shared[httpx.Response]) -> None:
+    def _unlist(self, key: tuple[Home, str], answer: Shared[Response]) -> None:
         if key in self._open and self._open[key].answer is answer:
             del self._open[key]

@@ -1,7 +1,7 @@
 """Chooses the proxy for a node from the environment.
 
-httpx does that too, but it ignores ranges in `NO_PROXY`, and fails on variables that don't concern
-the node at all.
+aiohttp can do that too, but it ignores `ALL_PROXY` and ranges in `NO_PROXY`, and starts a thread
+for each request.
 """
 
 import re
@@ -10,19 +10,23 @@ from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 from urllib.request import getproxies
 
-import httpx
+from yarl import URL
 
 
 class Proxy(NamedTuple):
     url: str
     variable: str
 
+    @property
+    def is_socks(self) -> bool:
+        return self.url.startswith(("socks5://", "socks5h://"))
+
     def __str__(self) -> str:
         return f"the proxy {re.sub(r'//.*@', '//', self.url)} from {self.variable}"
 
 
 def proxy_for(node: str) -> Proxy | None:
-    url, settings = httpx.URL(node), getproxies()
+    url, settings = URL(node), getproxies()
     # A proxy would look for a loopback address on its own machine, and see the token.
     exceptions = ["localhost", "127.0.0.0/8", "::1", *re.split(r"[,\s]+", settings.get("no", ""))]
     if any(_matches(entry.lower(), url) for entry in exceptions if entry):
@@ -34,7 +38,7 @@ def proxy_for(node: str) -> Proxy | None:
     return None
 
 
-def _matches(entry: str, url: httpx.URL) -> bool:
+def _matches(entry: str, url: URL) -> bool:
     """Whether an entry of `NO_PROXY` covers a URL. An entry that makes no sense covers nothing."""
     scheme, _, host = entry.rpartition("://")
     if scheme not in ("", "all", url.scheme):
@@ -42,12 +46,12 @@ def _matches(entry: str, url: httpx.URL) -> bool:
     host = host.rstrip("/")
     if with_port := re.fullmatch(r"(\[.*\]|[^:]*):([0-9]+)", host):
         host, port = with_port.groups()
-        if int(port) != (url.port or {"http": 80, "https": 443}[url.scheme]):
+        if int(port) != url.port:
             return False
     if host in ("", "*"):
         return True
     with suppress(ValueError):
-        return ip_address(url.host) in ip_network(re.sub(r"[][]", "", host), strict=False)
-    name, domain = url.host.rstrip("."), host.removeprefix("*").rstrip(".")
-    # A leading dot leaves out the domain itself, as in httpx and Go.
+        return ip_address(url.host or "") in ip_network(re.sub(r"[][]", "", host), strict=False)
+    name, domain = (url.host or "").rstrip("."), host.removeprefix("*").rstrip(".")
+    # A leading dot leaves out the domain itself, as in Go.
     return name == domain or name.endswith("." + domain.removeprefix("."))

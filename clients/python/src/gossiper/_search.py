@@ -4,10 +4,9 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-import httpx
-
 from . import _clock
 from ._errors import GossiperError, log
+from ._http import Response
 from ._status import Status
 from ._tasks import cancel
 
@@ -30,7 +29,7 @@ class Search:
     def __init__(
         self,
         urls: list[str],
-        ask: Callable[[str], Coroutine[Any, Any, httpx.Response]],
+        ask: Callable[[str], Coroutine[Any, Any, Response]],
         on_found: Callable[[str], None],
         on_slow: Callable[[], None],
     ) -> None:

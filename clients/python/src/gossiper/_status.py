@@ -2,7 +2,7 @@
 
 from typing import Any, NamedTuple, Self
 
-import httpx
+from ._http import Response
 
 CAUGHT_UP, CATCHING_UP, ISOLATED = "caught_up", "catching_up", "isolated"
 # The state before a node has spoken.
@@ -15,7 +15,7 @@ class Status(NamedTuple):
     members: int = 0
 
     @classmethod
-    def of(cls, response: httpx.Response) -> Self:
+    def of(cls, response: Response) -> Self:
         try:
             up, members = (response.headers[f"gossiper-{it}"] for it in ["members-up", "members"])
             return cls(response.headers["gossiper-status"], int(up), int(members))
@@ -48,6 +48,6 @@ def are_foreign(one: frozenset[str], other: frozenset[str]) -> bool:
     return bool(one and other) and one.isdisjoint(other)
 
 
-def is_from_node(response: httpx.Response) -> bool:
+def is_from_node(response: Response) -> bool:
     """Tells a node's answer from a proxy's page."""
     return "gossiper-features" in response.headers

@@ -2,25 +2,24 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Callable
-
-import httpx
+from collections.abc import Callable
 
 from . import _clock
 from ._cursors import Event, MessageCursor
 from ._errors import GossiperError, UnavailableError, log
 from ._failures import is_untrusted
+from ._http import Response
 from ._nodes import EVENTS, Nodes, Request, pause
 from ._retries import Cause, Miss
 from ._search import PATIENCE
 from ._status import ISOLATED, Status
 from ._tasks import cancel
-from ._transport import LIGHT
 
 # From this `idle_timeout` on, the nodes' own heartbeat of 15 seconds is frequent enough.
 PATIENT = 35
 # A load balancer may choose an isolated node again. That node gets these seconds to send messages.
 SHORTEST_STAY = 0.5
+HEARTBEAT = b":\n\n"
 
 
 class Parser:
@@ -32,26 +31,46 @@ class Parser:
     def __init__(self) -> None:
         self.comment = ""
         """The last block, if it is a comment. That is how a node says why it ends a stream."""
-        self._rest = b""
+        self._line: list[bytes] = []
+        """The parts of the unfinished line. They are joined once, when the line ends."""
+        self._fields: dict[bytes, bytes] = {}
+        """The finished lines of the unfinished block."""
+
+    @property
+    def is_between_blocks(self) -> bool:
+        return not (self._line or self._fields)
 
     def feed(self, chunk: bytes) -> list[Event]:
-        *blocks, self._rest = (self._rest + chunk).split(b"\n\n")
-        events = []
-        for block in blocks:
-            fields = dict(line.partition(": ")[::2] for line in block.decode().split("\n"))
-            self.comment = fields.get("", "")
-            if "id" in fields or fields.get("event") == "status":
-                kind = fields.get("event", "message" if "data" in fields else "position")
-                data = json.loads(fields.get("data", "null"))
-                events.append(Event(fields.get("id", ""), kind, data))
+        # `in` is many times faster than `split`, which matters for the middle of a large message.
+        *lines, rest = chunk.split(b"\n") if b"\n" in chunk else [chunk]
+        if lines and self._line:
+            lines[0] = b"".join([*self._line, lines[0]])
+            self._line.clear()
+        if rest:
+            self._line.append(rest)
+        events, fields = [], self._fields
+        for line in lines:
+            if line:
+                name, _, value = line.partition(b": ")
+                fields[name] = value
+                continue
+            self.comment = fields.get(b"", b"").decode()
+            id, kind, data = fields.get(b"id"), fields.get(b"event"), fields.get(b"data")
+            fields.clear()
+            if id is not None or kind == b"status":
+                default = "position" if data is None else "message"
+                content = None if data is None else json.loads(data.decode())
+                events.append(
+                    Event((id or b"").decode(), kind.decode() if kind else default, content)
+                )
         return events
 
 
 class Connection:
-    def __init__(self, url: str, response: httpx.Response) -> None:
+    def __init__(self, url: str, response: Response) -> None:
         self.url, self.response = url, response
-        self._chunks: AsyncIterator[bytes] = response.aiter_bytes()
         self._parser = Parser()
+        self._absorb: Callable[[float], bool] = lambda _: False
         self.opened_at = self._heard_at = _clock.now()
 
     @property
@@ -60,21 +79,19 @@ class Connection:
         return _clock.now() - self._heard_at
 
     def absorb_heartbeats(self, take: Callable[[float], bool]) -> None:
-        """Offers the time of each heartbeat to `take`. If that accepts, `read` goes on waiting."""
+        """Offers the time of each heartbeat to `take`. If that accepts, `read` goes on waiting.
 
-        def absorb() -> bool:
-            self._heard_at = _clock.now()
-            return take(self._heard_at)
-
-        if body := self.response.extensions.get(LIGHT):
-            body.absorb = absorb
+        A view gets a heartbeat every second, and a program may have hundreds of idle views.
+        """
+        self._absorb = take
 
     async def read(self) -> list[Event]:
-        chunk = await anext(self._chunks, None)
-        self._heard_at = _clock.now()
-        if chunk is None:
-            raise UnavailableError(self._parser.comment or "the stream has ended")
-        return self._parser.feed(chunk)
+        while chunk := await self.response.read_chunk():
+            self._heard_at = _clock.now()
+            is_heartbeat = chunk == HEARTBEAT and self._parser.is_between_blocks
+            if not (is_heartbeat and self._absorb(self._heard_at)):
+                return self._parser.feed(chunk)
+        raise UnavailableError(self._parser.comment or "the stream has ended")
 
 
 class Outage:
@@ -106,7 +123,7 @@ class Outage:
         self._failed.clear()
         self._pages.clear()
 
-    def unwrap(self, outcome: httpx.Response | Miss) -> httpx.Response:
+    def unwrap(self, outcome: Response | Miss) -> Response:
         """Returns the response of an attempt, or raises its error for the caller to `fail` with."""
         if not isinstance(outcome, Miss):
             return outcome

@@ -1,4 +1,4 @@
-"""Ends tasks that use httpx."""
+"""Ends tasks, also while their caller is being cancelled."""
 
 import asyncio
 import math
@@ -62,11 +62,11 @@ async def wait_shielded(closing: asyncio.Future[None], patience: float) -> None:
 
 
 async def cancel(*tasks: asyncio.Task[Any]) -> None:
-    """Repeats the cancellation, because it can get lost in httpx just as a connection opens.
+    """Repeats the cancellation, because aiohttp can lose it just as a connection opens.
 
     The caller may be cancelled in the same way. That cancellation waits until the tasks have ended.
     It never hastens a repetition: anyio cancels the caller in each iteration of the event loop, and
-    httpx needs several iterations to close a connection.
+    a task needs several iterations to clean up.
     """
     for task in tasks:
         task.add_done_callback(lambda it: it.cancelled() or it.exception())
@@ -81,5 +81,8 @@ async def cancel(*tasks: asyncio.Task[Any]) -> None:
             await asyncio.wait(running, timeout=due - now)
         except asyncio.CancelledError as error:
             interruption = error
+    if due > -math.inf:
+        # A socket that a task has aborted closes in the next iteration.
+        await asyncio.sleep(0)
     if interruption:
         raise interruption

@@ -1,12 +1,11 @@
 """Tells a slow link or a busy node from a frozen node, during one attempt."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any
 
-import httpx
-
 from . import _clock
+from ._http import Response
 from ._tasks import cancel
 
 # The limits are those of the command.
@@ -44,8 +43,8 @@ class Vigil:
         return max(_clock.now() - self._heard_at - self._grace, 0)
 
     async def wait(
-        self, answer: Coroutine[Any, Any, httpx.Response], node: Probe, others: list[Probe]
-    ) -> httpx.Response:
+        self, answer: Coroutine[Any, Any, Response], node: Probe, others: list[Probe]
+    ) -> Response:
         """Returns the whole answer, and probes the node until that answer begins."""
         probing = asyncio.create_task(self._keep_probing(node, others))
         try:
@@ -56,15 +55,10 @@ class Vigil:
         finally:
             await cancel(probing)
 
-    async def read(self, response: httpx.Response) -> None:
+    async def read(self, response: Response) -> None:
         """Reads the body of the answer. That can take any time, as long as it makes progress."""
         self._hear()
-        assert isinstance(response.stream, httpx.AsyncByteStream)
-        response.stream = _Observed(response.stream, self._hear)
-        try:
-            await response.aread()
-        finally:
-            await response.aclose()
+        await response.read(self._hear)
 
     def _hear(self) -> None:
         self._heard_at, self._grace = _clock.now(), 0.0
@@ -93,16 +87,3 @@ async def _until_answers(probe: Probe, pause: float) -> None:
         await asyncio.sleep(pause)
         if await probe():
             return
-
-
-class _Observed(httpx.AsyncByteStream):
-    def __init__(self, stream: httpx.AsyncByteStream, on_chunk: Callable[[], None]) -> None:
-        self._stream, self._on_chunk = stream, on_chunk
-
-    async def __aiter__(self) -> AsyncIterator[bytes]:
-        async for chunk in self._stream:
-            self._on_chunk()
-            yield chunk
-
-    async def aclose(self) -> None:
-        await self._stream.aclose()

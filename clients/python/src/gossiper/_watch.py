@@ -177,7 +177,7 @@ class Watch:
 
     async def _connect(self, url: str) -> Status:
         replica = self._replica
-        request = Request("GET", "/v1/events", expects=EVENTS, is_light=True)
+        request = Request("GET", "/v1/events", expects=EVENTS)
         request.query = {"topic": replica.patterns, "from": "latest"}
         request.query |= {"heartbeat": "1s", "status": "true"}
         if replica.prefix:
@@ -189,7 +189,7 @@ class Watch:
         self._has_tombstones = replica.position == NOWHERE
         if replica.position:
             # The node then names the keys that have ended, which also counts if it is isolated.
-            request.headers[b"Last-Event-ID"] = replica.position.encode()
+            request.headers["Last-Event-ID"] = replica.position
         if self._nodes.count > 1:
             request.timeout = SILENCE * (1 + self.outage.failures)
         response = self.outage.unwrap(await self._nodes.open(url, request))

@@ -2,14 +2,13 @@
 
 import secrets
 
-import httpx
-
 from ._arguments import header
 from ._errors import UnavailableError
+from ._http import Response
 from ._nodes import Nodes, Request
 
 
-def add_condition(request: Request, headers: dict[bytes, bytes]) -> None:
+def add_condition(request: Request, headers: dict[str, str]) -> None:
     if headers:
         request.headers |= headers
         # This makes a node refuse the write if it is so old that it would ignore the header.
@@ -26,9 +25,9 @@ async def send_once(
     key: str,
     retry: bool = True,
     retry_for: float | None = None,
-) -> httpx.Response:
+) -> Response:
     """Sends a write with an idempotency key, so that all attempts count as one."""
-    request.headers[b"Idempotency-Key"] = header("an idempotency key", key)
+    request.headers["Idempotency-Key"] = header("an idempotency key", key)
     try:
         return await nodes.request(request, retry=retry, retry_for=retry_for)
     except UnavailableError as error:
