@@ -168,3 +168,26 @@ def test_messages_beyond_the_limit_are_not_skipped(topic, monkeypatch, caplog):
         messages.confirm()
         assert resumes_at(topic) == "4"
     assert caplog.text.count("unacknowledged messages") == 1
+
+
+@pytest.mark.parametrize("auto_confirm", [False, True])
+def test_a_blocking_reader_takes_a_backlog_in_batches_and_acknowledges_only_what_it_took(
+    topic, monkeypatch, auto_confirm
+):
+    topic.publish_batch(map(str, range(5, 1000)))
+    monkeypatch.setattr(_reader, "INTERVAL", 3600)
+    switches, begin = [], Call.begin
+    with topic.messages(reader="r", auto_confirm=auto_confirm) as messages:
+        monkeypatch.setattr(Call, "begin", lambda call: (switches.append(call), begin(call)))
+        assert [next(messages).text for _ in range(500)] == [*map(str, range(500))]
+        assert len(switches) < 100
+        if not auto_confirm:
+            messages.confirm()
+    assert resumes_at(topic) == ("499" if auto_confirm else "500")
+
+
+def test_confirming_the_current_message_also_covers_the_finished_ones(topic):
+    with topic.messages(reader="r", auto_confirm=True) as messages:
+        *_, third = (next(messages) for _ in range(3))
+        messages.confirm(third)
+    assert resumes_at(topic) == "3"

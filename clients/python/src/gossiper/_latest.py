@@ -1,5 +1,7 @@
 """`latest()`: the values of a replica, as a series of changes."""
 
+from contextlib import suppress
+
 from . import _clock
 from ._cursors import Event
 from ._errors import GossiperError
@@ -52,11 +54,19 @@ class Latest(Subscription[Change]):
 
         The loop then continues with the changes after them.
         """
+        await self._complete()
+        return self._take_all()
+
+    async def _complete(self) -> None:
         self._check_home()
         while not self._replica.is_complete:
             if self._closing:
                 raise GossiperError("the subscription has ended")
             await self._advance()
-        changes = list(self._items)
-        self._items.clear()
+
+    def _take_all(self) -> list[Change]:
+        changes = []
+        with suppress(IndexError):  # Another thread may take some, too.
+            for _ in range(len(self._items)):
+                changes.append(self._items.popleft())
         return changes

@@ -37,7 +37,10 @@ class Reader:
     """Tracks which delivered messages are unhandled, and stores the position before the first.
 
     The cluster keeps one position per reader, but the application may finish messages in any order.
-    The position therefore never passes a message that is unhandled.
+    The position therefore never passes a message that is unhandled. A message that waits in the
+    subscription's queue counts as unhandled, too.
+
+    Any thread may call `is_due`, `on_next`, and `on_taken`. The rest runs on the event loop.
     """
 
     def __init__(
@@ -50,6 +53,10 @@ class Reader:
         self._auto_confirm = auto_confirm
         self._unhandled: OrderedDict[str, Progress] = OrderedDict()
         """The progress before each message, by id, in the order of delivery."""
+        self._taken: str | None = None
+        """The id of the message that the application has taken last."""
+        self._finished: str | None = None
+        """With `auto_confirm`, the application has handled the messages up to this id."""
         self._before_event = cursor.progress
         self._confirmed = 0
         self._last_attempt = _clock.now()
@@ -79,13 +86,20 @@ class Reader:
         return self._handled.messages > self._confirmed
 
     @property
+    def has_room(self) -> bool:
+        """Whether the reader can tell one more message from the others."""
+        return len(self._unhandled) < UNHANDLED_MAX
+
+    @property
     def _handled(self) -> Progress:
+        self._forget_finished()
         return next(iter(self._unhandled.values()), self._before_event)
 
     def track(self, ids: Iterable[str]) -> None:
         """Call this after each event that the cursor handles, with the messages to deliver."""
+        self._forget_finished()
         for id in ids:
-            if len(self._unhandled) < UNHANDLED_MAX:
+            if self.has_room:
                 self._unhandled[id] = self._before_event
             elif OVERFLOW not in self._unhandled:
                 self._unhandled[OVERFLOW] = self._before_event
@@ -100,13 +114,22 @@ class Reader:
             self._before_event = self._cursor.progress
 
     def mark_handled(self, ids: Iterable[str]) -> None:
+        self._forget_finished()
         for id in ids:
             self._unhandled.pop(id, None)
 
     def on_next(self) -> None:
-        """With `auto_confirm`, an application that asks for more has handled everything."""
+        """With `auto_confirm`, an application that asks for more has handled what it has taken."""
         if self._auto_confirm:
-            self._unhandled.clear()
+            self._finished = self._taken
+
+    def on_taken(self, id: str) -> None:
+        self._taken = id
+
+    def _forget_finished(self) -> None:
+        finished = self._finished
+        while finished in self._unhandled:
+            self._unhandled.popitem(last=False)
 
     async def confirm_if_idle(self, reading: asyncio.Task[Any]) -> None:
         """Acknowledges, unless the stream has more to deliver.

@@ -17,6 +17,7 @@ from ._tasks import cancel, finish
 from ._watch import Watch
 
 T = TypeVar("T")
+FORKED = "the subscription began before a fork: subscribe in each process"
 
 
 class Subscription(Generic[T]):
@@ -40,6 +41,7 @@ class Subscription(Generic[T]):
         self._is_entered = False
         self._events: deque[Event] = deque()
         self._items: deque[T] = deque()
+        """The event loop adds all items that have arrived, and any thread may take the first."""
         self._home: Home | None = None
         self._pool: Pool | None = None
         self._io: asyncio.Task[None] | None = None
@@ -108,42 +110,73 @@ class Subscription(Generic[T]):
         home = Home.current()
         self._home = self._home or home
         if self._home.pid != home.pid:
-            raise GossiperError("the subscription began before a fork: subscribe in each process")
+            raise GossiperError(FORKED)
         if self._home != home:
             raise GossiperError("the subscription belongs to another event loop: subscribe again")
 
     def _undelivered(self) -> set[str]:
-        return {it.id for it in self._items if isinstance(it, Message)}
-
-    def _put_back(self, item: T | None) -> None:
-        """Takes back an item whose caller was interrupted before it got it."""
-        if item is not None:
-            self._items.appendleft(item)
+        return {it.id for it in self._items.copy() if isinstance(it, Message)}
 
     async def _next(self) -> T | None:
         self._check_home()
+        while (item := self._take()) is None and await self._fill():
+            pass
+        return item
+
+    def _take(self) -> T | None:
+        """Returns the next item, unless that takes I/O. The blocking client's threads call this."""
+        reader = self._reader
+        if self._closing:
+            return None
+        if reader:
+            reader.on_next()
+            if self._must_confirm(reader):
+                return None
+        try:
+            item = self._items.popleft()
+        except IndexError:
+            return None
+        if reader and isinstance(item, Message):
+            reader.on_taken(item.id)
+        return item
+
+    def _must_confirm(self, reader: Reader) -> bool:
+        """I/O that an earlier caller has begun can last for long, so no item waits for it."""
+        return reader.is_due and ((io := self._io) is None or io.done())
+
+    async def _fill(self) -> bool:
+        """Waits until `_take` has an item. Returns false if the subscription has ended."""
+        self._check_home()
         try:
             while not self._closing:
-                if self._items:
-                    return self._items.popleft()
+                if self._items and not (self._reader and self._must_confirm(self._reader)):
+                    return True
                 await self._advance()
-            return None
+            return False
         except asyncio.CancelledError:
             if self._reader:
                 self._reader.confirm_later()
             raise
 
     async def _advance(self) -> None:
+        events, reader = self._events, self._reader
+        if self._io or not events or (reader and reader.is_due):
+            return await self._wait()
+        if events[0].kind == "live" and self._is_history:
+            return await self.aclose()
+        self._handle(first := events.popleft())
+        # Other events change what the subscription says of itself, as `has_trailing_gap` does. So
+        # they wait until the application has taken the earlier items.
+        while events and first.kind == events[0].kind == "message":
+            if reader and not reader.has_room:
+                break
+            self._handle(events.popleft())
+
+    def _handle(self, event: Event) -> None:
+        items = self._cursor.handle(event)
         if self._reader:
-            self._reader.on_next()
-        if self._io or not self._events or (self._reader and self._reader.is_due):
-            await self._wait()
-        elif (event := self._events.popleft()).kind == "live" and self._is_history:
-            await self.aclose()
-        else:
-            self._items.extend(self._cursor.handle(event))
-            if self._reader:
-                self._reader.track(self._undelivered())
+            self._reader.track([it.id for it in items if isinstance(it, Message)])
+        self._items.extend(items)
 
     async def _wait(self) -> None:
         """I/O has its own task, so that cancelling the caller doesn't break the connection."""
@@ -160,7 +193,7 @@ class Subscription(Generic[T]):
     async def _confirm_and_read(self) -> None:
         if self._reader and self._reader.is_due:
             await self._reader.try_confirm()
-        if not self._events:
+        if not (self._events or self._items):
             self._events.extend(await self._read())
 
     async def _read(self) -> list[Event]:

@@ -4,12 +4,13 @@ import asyncio
 import os
 import ssl
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
-from functools import update_wrapper
+from functools import partial, update_wrapper
 from types import EllipsisType
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
-from . import _client, _hold, _latest, _subscription, _topic
+from . import _client, _clock, _hold, _latest, _subscription, _topic
 from ._blocking_view import View, close_views
+from ._errors import GossiperError
 from ._loop import Loop
 from ._models import BatchReceipt, Change, Message
 
@@ -49,15 +50,25 @@ class Subscription(Generic[T]):
                 self.close()
 
     def __next__(self) -> T:
-        inner = self._inner
-        item = None if inner._closing else self._loop.run(inner._next, undo=inner._put_back)
-        if item is None:
+        if (item := self._next(None)) is None:
             raise StopIteration
         return item
 
     def receive(self, timeout: float | None = None) -> T:
         """Returns the next item, or raises `TimeoutError`. A timeout loses nothing."""
-        return self._loop.run(lambda: self._inner.receive(timeout), undo=self._inner._put_back)
+        if (item := self._next(timeout)) is None:
+            raise GossiperError("the subscription has ended")
+        return item
+
+    def _next(self, timeout: float | None) -> T | None:
+        """Only the caller takes items from the queue, so an interrupted wait loses none."""
+        inner, began = self._inner, _clock.now()
+        if inner._home and inner._home.pid != os.getpid():
+            raise GossiperError(_subscription.FORKED)
+        while (item := inner._take()) is None and not inner._closing:
+            left = None if timeout is None else began + timeout - _clock.now()
+            self._loop.run(partial(_fill, inner, left))
+        return item
 
     def confirm(self, messages: Message | Iterable[Message] | EllipsisType = ...) -> None:
         """Acknowledges these messages of a reader, or without arguments all that it has delivered.
@@ -71,6 +82,11 @@ class Subscription(Generic[T]):
     def close(self) -> None:
         """Ends the subscription, also if another thread is waiting for it."""
         self._loop.clean_up(self._inner.aclose)
+
+
+async def _fill(inner: _subscription.Subscription[T], timeout: float | None) -> None:
+    async with asyncio.timeout(timeout):
+        await inner._fill()
 
 
 class Latest(Subscription[Change]):
@@ -87,8 +103,8 @@ class Latest(Subscription[Change]):
 
     def initial(self) -> list[Change]:
         """Waits until the first values are complete, and returns those that weren't yielded yet."""
-        items = self._latest._items
-        return self._loop.run(self._latest.initial, undo=lambda it: items.extendleft(it[::-1]))
+        self._loop.run(self._latest._complete)
+        return self._latest._take_all()
 
 
 class Hold:
