@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gossiper import Change, _cache
+from gossiper import Change, _cache, _clock
 from gossiper._cache import Cache
 from gossiper._records import Record
 from gossiper._replica import Memory
@@ -66,3 +66,21 @@ def test_the_old_file_stays_if_the_disk_fails(tmp_path, monkeypatch, caplog, met
     assert not cache.save(memory_of(1, 2))
     assert "can't write the cache file" in caplog.text and "EIO" in caplog.text
     assert os.listdir(tmp_path) == ["cache.json"] and versions_in(tmp_path / "cache.json") == [1]
+
+
+def test_loading_a_large_file_is_no_silence_of_the_node(cluster, monkeypatch, caplog):
+    topic, file = cluster.client(cluster.node()).topic("t"), cluster.folder / "cache"
+    topic.set("k", "cached")
+    topic.view(cache=file).close()
+    topic.set("k", "current")
+    skipped, now, load = [], _clock.now, Cache.load
+
+    def load_for_an_hour(cache):
+        skipped.append(3600)
+        return load(cache)
+
+    monkeypatch.setattr(_clock, "now", lambda: now() + sum(skipped))
+    monkeypatch.setattr(Cache, "load", load_for_an_hour)
+    monkeypatch.setattr("gossiper._follower.SILENCE", 1800)
+    assert topic.view(cache=file).copy() == {"k": "current"}
+    assert "starting from the cache file" not in caplog.text

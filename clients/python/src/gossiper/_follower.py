@@ -90,11 +90,12 @@ class Follower:
 
     async def start(self) -> None:
         """Returns when the entries are complete, from a node or else from the cache file."""
-        nodes, began = self._nodes, _clock.now()
         memory = await in_thread(self._cache.load) if self._cache else None
         if memory:
             self._adopt(memory)
             self._watch.outage.outlasts_distrust = True
+        # A large file takes seconds to load, and no node has been asked during that time.
+        nodes, began = self._nodes, _clock.now()
         progress_at = began
         while not self._replica.is_complete:
             if any(event.kind == "message" for event in await self._step()):
