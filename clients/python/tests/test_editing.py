@@ -155,6 +155,7 @@ def test_an_import_reads_files_as_people_save_them():
 def test_an_import_names_the_place_of_a_mistake_in_other_layouts():
     for text, problem in [
         ('[{"key":"a","payload":""},\n{"key":"b"}]', "item 2: .*either"),
+        ('{"key":"a","payload":"1","payload":"2"}', "line 1: a field comes twice"),
         ('[\n{"key":"a","payload":""} {}]', "line 2: .*valid JSON"),
         ('\n{\n  "key": "a",\n  "payload": ""\n}', "line 2: .*jq -c"),
     ]:

@@ -136,6 +136,7 @@ def recording(cluster, name, states, requests):
         it.rfile.read(int(it.headers.get("content-length", 0)))
         it.send_response(503 if state == "failing" else 200)
         it.send_header("content-type", "application/json")
+        it.send_header("gossiper-features", "status")
         state, count = ("caught_up", "1") if state == "alone" else (state, "3")
         for header, value in [("status", state), ("members", count), ("members-up", count)]:
             it.send_header(f"gossiper-{header}", value)
@@ -264,16 +265,14 @@ def test_subscriptions_wait_for_a_late_token_file(cluster, caplog):
     assert [it.result().payload for it in items] == [b"2"] * 3
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-def test_a_closed_hold_names_its_ttl_unless_the_node_refuses_that(cluster, is_old):
+def test_a_closed_hold_names_its_ttl(cluster):
     def forward(it):
         body = it.rfile.read(int(it.headers.get("content-length", 0)))
-        path = it.path
         if it.command == "DELETE":
-            removals.append("lifetime=" in path)
-            path = path.replace("lifetime", "unknown") if is_old else path
-        answer = http.request(it.command, node.url + path, content=body)
+            removals.append("lifetime=" in it.path)
+        answer = http.request(it.command, node.url + it.path, content=body)
         it.send_response(answer.status_code)
+        it.send_header("gossiper-features", answer.headers["gossiper-features"])
         it.send_header("content-type", "application/json")
         it.end_headers()
         it.wfile.write(answer.content)
@@ -282,4 +281,4 @@ def test_a_closed_hold_names_its_ttl_unless_the_node_refuses_that(cluster, is_ol
     with cluster.client(cluster.fake(forward)).topic("t").hold("k", "v", ttl=600):
         assert cluster.client(node).topic("t").get("k") == "v"
     assert cluster.client(node).topic("t").get("k") is None
-    assert removals == ([True, False] if is_old else [True])
+    assert removals == [True]

@@ -10,9 +10,11 @@ import pytest
 from cluster import Cluster, wait_until
 
 from gossiper import Change, GossiperError, Message, RefusedError, UnavailableError
+from gossiper._nodes import Nodes
 from gossiper._seen import WINDOW
-from gossiper._watch import Watch
 from gossiper.sync import Subscription
+
+STREAM_HEAD = "HTTP/1.0 200 OK\r\nGossiper-Features: x\r\nContent-Type: text/event-stream\r\n\r\n"
 
 
 def take(messages: Subscription[Message], count: int) -> list[str]:
@@ -165,7 +167,7 @@ def test_broken_streams_and_long_replays_repeat_nothing(cluster: Cluster) -> Non
         positions.extend(parse_qs(request.path)["from"])
         request.wfile.write(answers.pop(0).encode())
 
-    last, ok = 2 * WINDOW, "HTTP/1.0 200 OK\r\nContent-Type: text/event-stream\r\n\r\n"
+    last, ok = 2 * WINDOW, STREAM_HEAD
     positions: list[str] = []
     answers = [
         ok + ": the node is starting\n\n",
@@ -194,7 +196,7 @@ def test_streams_ask_a_proxy_not_to_compress_them(cluster: Cluster) -> None:
 
 
 def test_a_stream_that_ends_says_why(cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:
-    answer = b"HTTP/1.0 200 OK\r\nContent-Type: text/event-stream\r\n\r\n: the disk is full\n\n"
+    answer = f"{STREAM_HEAD}: the disk is full\n\n".encode()
     sick, healthy = cluster.fake(lambda it: it.wfile.write(answer)), cluster.node()
     cluster.client(healthy).topic("t").publish("x")
     assert take(cluster.client(sick, healthy).messages("t", since="start"), 1) == ["x"]
@@ -239,8 +241,13 @@ def test_limits_are_reported_and_not_retried_at_another_node(cluster):
 
 
 def test_a_damaged_key_never_looks_absent(cluster, caplog, monkeypatch):
-    # A view that resumes wouldn't need the damaged value.
-    monkeypatch.setattr(Watch, "_open", lambda watch, *request: watch._nodes.open(*request))
+    def open_anew(nodes, url, request):
+        """A view that resumes wouldn't need the damaged value."""
+        request.query.pop("resume", None)
+        return open_stream(nodes, url, request)
+
+    open_stream = Nodes.open
+    monkeypatch.setattr(Nodes, "open", open_anew)
     damaged, healthy = cluster.node(), cluster.node()
     topic = cluster.client(damaged, retry_for=0).topic("t")
     topic.set("k", "precious")

@@ -37,6 +37,7 @@ def test_a_reader_acknowledges_a_notice_only_with_the_next_message(cluster):
             acknowledged.append(json.loads(body)["position"])
         it.send_response(204 if it.command == "POST" else 200)
         it.send_header("content-type", "text/event-stream")
+        it.send_header("gossiper-features", "status")
         it.end_headers()
         if it.command == "GET":
             it.wfile.write("".join(f"id: p.{n}\n{e}\n\n" for n, e in enumerate(events)).encode())
