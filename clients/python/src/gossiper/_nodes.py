@@ -5,7 +5,7 @@ import math
 import random
 from collections.abc import Callable, Coroutine
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, TypeVar
 from urllib.parse import urlencode
@@ -97,8 +97,13 @@ async def _within(seconds: float, work: Coroutine[Any, Any, T], silence: Callabl
     `silence` returns the time since the work's last sign of life, which restarts the limit.
     """
     loop, task = asyncio.get_running_loop(), asyncio.create_task(work)
-    expired: asyncio.Future[Any] = loop.create_future()
+    # `asyncio.wait` would do, but costs more, and this runs for every request.
+    ended: asyncio.Future[None] = loop.create_future()
     timer: asyncio.TimerHandle
+
+    def end(_: object = None) -> None:
+        if not ended.done():
+            ended.set_result(None)
 
     def check(is_last: bool) -> None:
         nonlocal timer
@@ -106,13 +111,14 @@ async def _within(seconds: float, work: Coroutine[Any, Any, T], silence: Callabl
         if (left := 0.9 * seconds - silence()) > 0:
             timer = loop.call_later(left, check, False)
         elif is_last:
-            expired.set_result(None)
+            end()
         else:
             timer = loop.call_later(0.1 * seconds, check, True)
 
     timer = loop.call_later(0.9 * seconds, check, False)
+    task.add_done_callback(end)
     try:
-        await asyncio.wait([task, expired], return_when=asyncio.FIRST_COMPLETED)
+        await ended
         if not task.done():
             raise TimeoutError
         return task.result()
@@ -399,7 +405,7 @@ class Nodes:
         # A node that has answered a write has the last word on it.
         may_ask_again = request.method == "GET"
         while True:
-            request = replace(request, parts_max=parts_max(policy, misses))
+            request.parts_max = parts_max(policy, misses)
             must_wait = turns.locked()
             async with turns:
                 if must_wait and _clock.now() >= start + max(seconds, self.timeout):

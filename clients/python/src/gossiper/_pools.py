@@ -6,13 +6,11 @@ from collections.abc import AsyncGenerator, Callable, Coroutine
 from typing import Any, NamedTuple, Protocol
 from weakref import WeakSet
 
-import anyio
-
 from ._errors import GossiperError, log
 from ._renewals import Renewals
 from ._routes import Routes
 from ._search import Search
-from ._tasks import finish
+from ._tasks import anyio_shield, finish
 
 # How many streams connect to one node at a time. Hundreds of TLS handshakes would all time out.
 OPENINGS_MAX = 32
@@ -37,7 +35,7 @@ class Home(NamedTuple):
             await work()
         elif self.pid == os.getpid() and self.loop.is_running():
             future = asyncio.run_coroutine_threadsafe(work(), self.loop)
-            with anyio.CancelScope(shield=True):
+            with anyio_shield():
                 await asyncio.wait([asyncio.wrap_future(future)], timeout=timeout)
 
 

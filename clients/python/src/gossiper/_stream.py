@@ -41,13 +41,14 @@ class Parser:
         return not (self._line or self._fields)
 
     def feed(self, chunk: bytes) -> list[Event]:
-        # `in` is many times faster than `split`, which matters for the middle of a large message.
-        *lines, rest = chunk.split(b"\n") if b"\n" in chunk else [chunk]
-        if lines and self._line:
-            lines[0] = b"".join([*self._line, lines[0]])
-            self._line.clear()
-        if rest:
-            self._line.append(rest)
+        # `find` is many times faster than `split`, so the parts of a large message bypass that.
+        first, last = chunk.find(b"\n"), chunk.rfind(b"\n")
+        if first < 0:
+            self._line.append(chunk)
+            return []
+        lines = chunk[first:last].split(b"\n")
+        lines[0] = b"".join([*self._line, memoryview(chunk)[:first]])
+        self._line = [rest] if (rest := chunk[last + 1 :]) else []
         events, fields = [], self._fields
         for line in lines:
             if line:

@@ -2,10 +2,10 @@
 
 import asyncio
 import math
+import sys
 from collections.abc import Callable, Coroutine
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Generic, TypeVar
-
-import anyio
 
 from . import _clock
 
@@ -42,6 +42,13 @@ class Shared(Generic[T]):
                 await cancel(self._task)
 
 
+def anyio_shield() -> AbstractContextManager[object]:
+    """Holds back anyio's cancellation. A program that hasn't imported anyio has none."""
+    # Another thread may still be importing the module.
+    scope = getattr(sys.modules.get("anyio"), "CancelScope", None)
+    return scope(shield=True) if scope else nullcontext()
+
+
 async def finish(closing: asyncio.Future[None], patience: float) -> None:
     """Waits for a task that closes something. Cancelling the caller never stops that task.
 
@@ -57,7 +64,7 @@ async def wait_shielded(closing: asyncio.Future[None], patience: float) -> None:
     """Waits for up to `patience` seconds, despite anyio's cancellation. The task then goes on."""
     _finishing.add(closing)
     closing.add_done_callback(_finishing.discard)
-    with anyio.CancelScope(shield=True):
+    with anyio_shield():
         await asyncio.wait([closing], timeout=patience)
 
 
@@ -69,7 +76,10 @@ async def cancel(*tasks: asyncio.Task[Any]) -> None:
     a task needs several iterations to clean up.
     """
     for task in tasks:
-        task.add_done_callback(lambda it: it.cancelled() or it.exception())
+        if task.done():
+            _ignore_outcome(task)
+        else:
+            task.add_done_callback(_ignore_outcome)
     interruption: asyncio.CancelledError | None = None
     due = -math.inf
     while running := [task for task in tasks if not task.done()]:
@@ -86,3 +96,9 @@ async def cancel(*tasks: asyncio.Task[Any]) -> None:
         await asyncio.sleep(0)
     if interruption:
         raise interruption
+
+
+def _ignore_outcome(task: asyncio.Task[Any]) -> None:
+    """asyncio logs an exception that nobody has retrieved."""
+    if not task.cancelled():
+        task.exception()

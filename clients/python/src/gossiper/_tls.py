@@ -5,7 +5,6 @@ import ssl
 from collections.abc import Collection
 from typing import Any, cast
 
-import certifi
 from yarl import URL
 
 
@@ -70,6 +69,8 @@ def _context_of(verify: ssl.SSLContext | bool, trust_env: bool) -> ssl.SSLContex
         return ssl.create_default_context(cafile=file)
     if trust_env and (folder := os.environ.get("SSL_CERT_DIR")):
         return ssl.create_default_context(capath=folder)
+    import certifi  # Programs that need no public certificates save its import.
+
     return ssl.create_default_context(cafile=certifi.where())
 
 
