@@ -224,3 +224,22 @@ def test_a_cancelled_confirm_is_still_stored(cluster, closes):
                     assert (await anext(second)).text == "1"
 
     asyncio.run(main())
+
+
+def test_closing_does_not_wait_for_an_upload_that_a_hung_node_never_reads():
+    async def main(url):
+        loop = asyncio.get_running_loop()
+        gossiper = Gossiper(url, timeout=6000, trust_env=False)
+        upload = asyncio.create_task(gossiper.topic("t").publish(bytes(20_000_000)))
+        peer, _ = await loop.sock_accept(listener)
+        with peer:
+            # The upload sends a part in each turn, until the buffers are full.
+            for _ in range(1000):
+                await asyncio.sleep(0)
+            await asyncio.wait_for(gossiper.aclose(), 60)
+            with pytest.raises(GossiperError, match="may still take effect"):
+                await asyncio.wait_for(upload, 60)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
+        asyncio.run(main(f"http://127.0.0.1:{listener.getsockname()[1]}"))

@@ -148,3 +148,14 @@ def test_verification_is_off_only_on_request(cluster):
     assert cluster.client(node, verify=False).members()
     with pytest.raises(TypeError, match="pass ca_file"):
         Gossiper(node.url, verify=str(cluster.folder / "ca.pem"))
+
+
+def test_uvloop_verifies_certificates(cluster):
+    async def members(**options):
+        async with Gossiper(node.url, timeout=60, **options) as gossiper:
+            return await gossiper.members()
+
+    node, uvloop = cluster.tls_node(), pytest.importorskip("uvloop")
+    assert uvloop.run(members(ca_file=cluster.folder / "ca.pem"))
+    with pytest.raises(UnavailableError, match="pass ca_file"):
+        uvloop.run(members())

@@ -16,6 +16,7 @@ import warnings
 from collections.abc import Callable, Mapping
 from functools import cache
 from typing import Any
+from weakref import WeakSet
 
 import aiohttp
 from aiohttp.connector import Connection
@@ -27,6 +28,7 @@ from ._proxies import Proxy
 IDLE_MAX = 5.0
 # aiohttp warns of a larger body unless it can send that body in parts.
 WHOLE_BODY_MAX = 1 << 20
+SOCKS_PORT = 1080
 NO_TIMEOUT = aiohttp.ClientTimeout(total=None)
 _log = logging.getLogger("gossiper.http")
 
@@ -86,8 +88,15 @@ class Session:
         options: dict[str, Any] = {"limit": 0, "use_dns_cache": False}
         options |= {"ssl": tls, "keepalive_timeout": IDLE_MAX}
         if proxy and proxy.is_socks:
-            url = proxy.url.replace("socks5h://", "socks5://", 1)
-            connector = socks_connector().from_url(url, rdns=True, **options)
+            options["rdns"] = True  # The proxy resolves the names.
+            url = URL(proxy.url)
+            connector = socks_connector()(
+                url.host,
+                url.port or SOCKS_PORT,
+                username=url.user,
+                password=url.password,
+                **options,
+            )
         else:
             # If aiodns is installed, the default resolver bypasses the event loop and libc.
             connector = _Connector(resolver=aiohttp.ThreadedResolver(), **options)
@@ -164,12 +173,22 @@ class _Connection(Connection):
 class _Connector(aiohttp.TCPConnector):
     __del__ = _do_nothing
 
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
+        self._lent: WeakSet[Connection] = WeakSet()
+
+    async def close(self, *, abort_ssl: bool = True) -> None:
+        for connection in list(self._lent):
+            connection.close()
+        await super().close(abort_ssl=abort_ssl)
+
     async def connect(self, *args: Any, **options: Any) -> Connection:
         try:
             connection = await super().connect(*args, **options)
         except Exception as error:
             raise ConnectError(_reason_of(error)) from error
         connection.__class__ = _Connection
+        self._lent.add(connection)
         return connection
 
 

@@ -82,7 +82,7 @@ def _remedy_for(proxy: Proxy) -> str | None:
     """Returns what to do about a proxy that the client can't use."""
     try:
         url = URL(proxy.url)
-        if not url.host or not ((proxy.is_socks and url.port) or url.scheme in ("http", "https")):
+        if not url.host or not (proxy.is_socks or url.scheme in ("http", "https")):
             return "correct it"
         if proxy.is_socks:
             socks_connector()
