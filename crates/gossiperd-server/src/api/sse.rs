@@ -1,7 +1,5 @@
 //! Writes server-sent events. Unlike axum's `Sse`, it can put several into one chunk.
 
-mod message;
-
 use std::io;
 use std::time::Duration;
 
@@ -52,10 +50,7 @@ impl Audience {
 
 pub(super) fn write(chunk: &mut String, id: Option<&str>, event: Event) {
     write_head(chunk, id, (!matches!(event, Event::Message(_))).then(|| event.name()));
-    match event {
-        Event::Message(it) => write_json(chunk, |chunk| message::write(chunk, *it)),
-        other => write_data(chunk, &other),
-    }
+    write_data(chunk, &event);
 }
 
 /// Writes a block without data.
@@ -75,23 +70,15 @@ fn write_head(chunk: &mut String, id: Option<&str>, kind: Option<&str>) {
 
 /// Ends a block with its data.
 pub(super) fn write_data(chunk: &mut String, data: &impl Serialize) {
-    let json = serde_json::to_string(data).expect("an event has only strings as keys");
-    write_json(chunk, |chunk| chunk.push_str(&json));
-}
-
-fn write_json(chunk: &mut String, write: impl FnOnce(&mut String)) {
-    chunk.push_str("data: ");
-    let start = chunk.len();
-    write(chunk);
-    if !chunk[start..].is_ascii() {
+    let mut json = serde_json::to_string(data).expect("an event has only strings as keys");
+    if !json.is_ascii() {
         for (end, escape) in LINE_ENDS {
-            if chunk[start..].contains(end) {
-                let line = chunk.split_off(start);
-                chunk.push_str(&line.replace(end, escape));
+            if json.contains(end) {
+                json = json.replace(end, escape);
             }
         }
     }
-    chunk.push_str("\n\n");
+    chunk.extend(["data: ", &json, "\n\n"]);
 }
 
 /// A comment that says why a stream ends. Clients connect again after that, but many give up after
