@@ -1,5 +1,4 @@
-//! Publishes a small message, or sets a key to a small value, without the router and its layers. Those cost more than
-//! storing the message.
+//! Publishes a small message without the router and its layers, which take a fifth of such a request.
 //!
 //! This path refuses no request for its headers. It asks the router's own checks, and leaves a request to the router
 //! unless all of them pass.
@@ -15,9 +14,7 @@ use axum::response::{IntoResponse as _, Response};
 use gossiper_net::{Gossiper, Topic};
 use percent_encoding::percent_decode_str;
 
-use super::conditions::tagged;
 use super::extract::{IdempotencyKey, admit};
-use super::keys::once;
 use super::publish::{id_json, json_response, publish_to};
 use crate::connections::{Answer, Bypass, Exchange, SMALL};
 use crate::currency::Report;
@@ -34,35 +31,11 @@ pub(super) struct Express {
 
 /// A request that has passed all checks, and whose body may still be on its way.
 struct Admitted {
-    gossiper: Gossiper,
     caller: Caller,
     topic: Topic,
-    write: Write,
     idempotency_key: IdempotencyKey,
     report: Report,
     length: usize,
-}
-
-/// The kinds of request that this path takes.
-enum Write {
-    Publish,
-    Set { key: String },
-}
-
-impl Write {
-    /// Also returns the topic's name as the URL has it.
-    fn of(request: &Request) -> Option<(&str, Self)> {
-        let (name, rest) = request.uri().path().strip_prefix("/v1/topics/")?.split_once('/')?;
-        let write = match *request.method() {
-            Method::POST if rest == "messages" => Self::Publish,
-            Method::PUT => {
-                let key = rest.strip_prefix("keys/").filter(|key| !key.is_empty())?;
-                Self::Set { key: percent_decode_str(key).decode_utf8().ok()?.into() }
-            }
-            _ => return None,
-        };
-        Some((name, write))
-    }
 }
 
 impl Bypass for Express {
@@ -82,7 +55,10 @@ impl Express {
     /// `None` leaves a request to the router.
     fn admit(&self, request: &Request) -> Option<Admitted> {
         let (uri, headers) = (request.uri(), request.headers());
-        let (name, write) = Write::of(request)?;
+        let name = uri.path().strip_prefix("/v1/topics/")?.strip_suffix("/messages")?;
+        if request.method() != Method::POST || name.contains('/') {
+            return None;
+        }
         let length = request.body().size_hint().exact().filter(|&it| it <= SMALL as u64)?;
         let special = [CONTENT_ENCODING, IDEMPOTENCY_OFFSET, IF_MATCH, IF_NONE_MATCH];
         if uri.query().is_some() || headers.keys().any(|name| special.contains(name)) {
@@ -97,10 +73,8 @@ impl Express {
             topic = topic.by(author.clone());
         }
         Some(Admitted {
-            gossiper: self.gossiper.clone(),
             caller,
             topic,
-            write,
             idempotency_key,
             report: Report::of(&self.gossiper),
             length: length as usize,
@@ -121,7 +95,7 @@ impl Admitted {
         request: Request,
         exchange: Arc<Exchange>,
     ) -> impl Future<Output = Result<Response, Refusal>> {
-        let Self { gossiper, caller, topic, write, idempotency_key, report, .. } = self;
+        let Self { caller, topic, idempotency_key, report, .. } = self;
         let (parts, body) = request.into_parts();
         // The response reuses the memory of the request's headers.
         let (mut headers, mut changed) = (parts.headers, caller.revocation());
@@ -134,17 +108,7 @@ impl Admitted {
                 sent = async {
                     let payload = read_small(body).await?;
                     is_undone = false;
-                    match &write {
-                        Write::Publish => publish_to(&topic, idempotency_key, payload).await,
-                        Write::Set { key } => {
-                            // A publish shouldn't pay for the size of this future.
-                            Box::pin(async {
-                                let edit = once(topic.edit(key), idempotency_key, &gossiper, &exchange);
-                                Ok(edit.await?.set(payload).await?.id())
-                            })
-                            .await
-                        }
-                    }
+                    publish_to(&topic, idempotency_key, payload).await
                 } => Ok(sent),
             };
             let refusal = match result {
@@ -153,12 +117,7 @@ impl Admitted {
                         headers.insert(name, value);
                     }
                     let body = exchange.finish_small(id_json(id));
-                    return Ok(match write {
-                        Write::Publish => json_response(StatusCode::CREATED, headers, body),
-                        Write::Set { .. } => {
-                            tagged(json_response(StatusCode::OK, headers, body), id)
-                        }
-                    });
+                    return Ok(json_response(StatusCode::CREATED, headers, body));
                 }
                 Ok(Err(refusal)) => (report.headers(), refusal).into_response(),
                 Err(is_removed) => interrupted(is_removed, is_undone),

@@ -95,7 +95,7 @@ pub(super) async fn remove(
 }
 
 /// Applies a request's idempotency key. The edit must follow at once, because this fails if the client has left.
-pub(super) async fn once(
+async fn once(
     edit: Edit,
     IdempotencyKey(request): IdempotencyKey,
     gossiper: &Gossiper,

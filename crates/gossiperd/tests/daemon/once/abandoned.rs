@@ -14,7 +14,7 @@ const KEYED: &str = "Idempotency-Key: first\r\n";
 /// How long a node that isn't caught up waits for a close.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Each route that changes a key. Only the first one skips the router.
+/// Each route that changes a key.
 const CHANGES: [(&str, &str); 4] = [
     ("PUT /v1/topics/flags/keys/checkout", "on"),
     ("PUT /v1/topics/flags/keys/checkout?lifetime=1h", "on"),
