@@ -95,8 +95,8 @@ impl Report {
 
     /// Whether the node may say that a key has no value.
     fn knows_all_keys(&self) -> bool {
-        let node::Status { has_values, is_witness, is_proven, .. } = self.status;
-        has_values && is_witness && (is_proven || self.unheard_joins == 0)
+        let node::Status { has_values, lacks_cluster, is_proven, .. } = self.status;
+        has_values && !lacks_cluster && (is_proven || self.unheard_joins == 0)
     }
 }
 

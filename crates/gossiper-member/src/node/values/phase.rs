@@ -26,7 +26,7 @@ pub(super) enum Phase {
 pub(super) enum Reads {
     /// Reads wait, because a missing key means nothing yet.
     Wait,
-    /// Reads have waited long enough, and get the values that the node has. Only a witness may say that a key has none.
+    /// Reads have waited long enough, and get the values that the node has. Only a witness or a node without seeds may say that a key has none.
     Served,
 }
 

@@ -46,8 +46,8 @@ pub struct Status {
     pub members: usize,
     /// Whether reads of keys have stopped waiting for values.
     pub has_values: bool,
-    /// Whether the node has been current, in its cluster or on its own. Without this, a missing key means nothing.
-    pub is_witness: bool,
+    /// Whether the node has a seed other than itself, and has never been current. A missing key then means nothing.
+    pub lacks_cluster: bool,
     /// Whether the node is neither proven, nor has stopped waiting for that. Only such a node can
     /// lose `has_values`: when it gets an address to join, or a member finds it.
     pub is_new: bool,
@@ -157,7 +157,7 @@ impl Standing {
             members_up: self.headcount.members_up,
             members: self.headcount.members,
             has_values: self.has_values,
-            is_witness: self.phase.is_witness(),
+            lacks_cluster: !self.phase.is_witness() && self.founding.joins() > 0,
             is_new: self.phase.reads() == Reads::Wait,
             is_proven: self.is_proven(),
         }

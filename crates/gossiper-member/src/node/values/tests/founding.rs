@@ -167,6 +167,7 @@ fn a_node_without_seeds_is_no_witness_while_it_fetches_an_older_clusters_values(
     cluster.run_for(SECOND);
     join(&mut cluster, 2, 1);
     assert_stay_isolated(&mut cluster, &[2]);
+    assert_eq!([0, 1, 2].map(|at| cluster.status(at).lacks_cluster), [false, false, true]);
 }
 
 #[test]
@@ -196,6 +197,7 @@ fn a_node_without_seeds_that_loses_its_first_peer_serves_as_isolated_and_names_t
         assert_eq!(cluster.hosts[1].node.awaited().members, [cluster.number(0)]);
         cluster.set(1, "late", "on");
         assert!(!cluster.status(1).is_proven, "a write makes no witness");
+        assert!(!cluster.status(1).lacks_cluster);
         if does_return {
             cluster.connect(1, 0);
         } else {
