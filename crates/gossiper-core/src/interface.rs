@@ -8,6 +8,7 @@ use crate::{Message, MessageId, NodeId, Notice, Payload, StreamDigest, Topology}
 
 /// Everything that can happen to a node.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub enum Input {
     /// The application broadcasts a payload.
     Broadcast(Payload),
@@ -35,7 +36,7 @@ pub enum Input {
     /// A peer has left. The node stops waiting for its acknowledgements.
     PeerDown(NodeId),
     /// The host has lost the connection to a peer. The node bypasses it at once, without waiting for
-    /// a time-out.
+    /// a time-out. On a given tree, later values wait for their time-outs again.
     Unreachable(NodeId),
     /// The host has removed these payloads, which it [kept](Payload::kept). They are places in the
     /// order of arrival. The node no longer offers the rumors to its peers, but still counts them as
@@ -98,7 +99,7 @@ pub enum Output {
         neighbor: NodeId,
         /// The payload.
         payload: Payload,
-        /// How many other nodes get the payload directly instead.
+        /// How many other nodes get the payload directly instead. [`Outbox::take_receivers`] names them.
         direct: usize,
     },
 }
@@ -108,12 +109,20 @@ pub enum Output {
 pub struct Outbox {
     outputs: Vec<Output>,
     notices: Vec<(NodeId, Notice)>,
+    receivers: Vec<NodeId>,
 }
 
 impl Outbox {
     /// Removes and returns all outputs, in order.
     pub fn drain(&mut self) -> Drain<'_, Output> {
+        self.receivers.clear();
         self.outputs.drain(..)
+    }
+
+    /// Returns the nodes that get payloads directly, for the host's log. The first `direct` of them belong to the first
+    /// [`Output::Undelivered`], and so on. Call this before [`drain`](Self::drain), which discards them.
+    pub fn take_receivers(&mut self) -> Vec<NodeId> {
+        core::mem::take(&mut self.receivers)
     }
 
     /// Removes and returns all [notices](Notice), each with its receiver. Send them before the outputs.
@@ -133,6 +142,10 @@ impl Outbox {
 
     pub(crate) fn push(&mut self, output: Output) {
         self.outputs.push(output);
+    }
+
+    pub(crate) fn name_receivers(&mut self, receivers: &[NodeId]) {
+        self.receivers.extend(receivers);
     }
 
     pub(crate) fn notify(&mut self, to: NodeId, notice: Notice) {

@@ -43,7 +43,7 @@ impl Node {
         let unused = ValueIx(self.store.len() as u64);
         for (&peer, link) in &self.links {
             assert_ne!(peer, self.me, "the node has a link to itself");
-            link.check_invariants(peer, unused, self.frame_numbers_used);
+            link.check_invariants(peer, unused, self.frame_numbers_used, self.overlay.is_given());
         }
         for (&peer, transfer) in &self.transfers {
             assert!(self.members.is_peer(peer), "{peer} catches up, but isn't a peer");
@@ -63,7 +63,10 @@ impl Node {
                 assert!(!neighbors.contains(&peer), "the neighbor {peer} has no link");
                 continue;
             };
-            assert!(!link.is_suspect(), "the node pushes to the suspect {peer}");
+            assert!(
+                self.overlay.is_given() || !link.is_suspect(),
+                "the node pushes to the suspect {peer}"
+            );
         }
     }
 }

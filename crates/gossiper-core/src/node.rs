@@ -16,10 +16,11 @@ use crate::rng::Rng;
 use crate::schedule::Schedule;
 use crate::store::{Delivery, Store, ValueIx};
 use crate::streams::Streams;
+use crate::tasks::failure::Notes;
 use crate::unshared::Unshared;
 use crate::{
     Awaited, Config, Input, Instant, Members, Message, MessageId, NodeId, Outbox, Output, Payload,
-    Refusal, RumorId, Shape, Stats, Strategy, Topology, Zones,
+    Refusal, RumorId, Shape, Stats, Strategy, Topology, TreeKind, Zones,
 };
 
 /// After this many outputs, a call to [`Node::handle`] starts nothing new. The host first writes
@@ -53,7 +54,7 @@ pub struct Node {
     /// No frame on any link, past or present, has a higher number. This rises with each message, also
     /// with one that a partition drops. The number 0 is for frames without a link.
     pub(crate) frame_numbers_used: u64,
-    blocked: BTreeSet<NodeId>,
+    pub(crate) blocked: BTreeSet<NodeId>,
 
     pub(crate) store: Store,
     pub(crate) streams: Streams,
@@ -77,8 +78,12 @@ pub struct Node {
     pub(crate) unmeasured_suspects: u32,
     /// When the pacer's credit is full again.
     pub(crate) paced_until: Instant,
-    /// On a given tree, the peers that have a value or that the node has sent it to directly.
-    holders: BTreeSet<(ValueIx, NodeId)>,
+    /// On a part of a given tree, the peers that have a value or that the node has sent it to directly.
+    pub(crate) holders: Notes,
+    /// On a given tree, the neighbors behind which another node has delivered a value.
+    pub(crate) served: Notes,
+    /// The forwards to neighbors that a new topology has taken away. They aren't direct deliveries, so they still get a bypass.
+    pub(crate) stranded: Notes,
     /// Payloads that the host can't read.
     pub(crate) unreadable: BTreeSet<ValueIx>,
     /// Those of them that peers shouldn't wait for.
@@ -159,7 +164,9 @@ impl Node {
             usual_rtt: None,
             unmeasured_suspects: 0,
             paced_until: now,
-            holders: BTreeSet::new(),
+            holders: Notes::default(),
+            served: Notes::default(),
+            stranded: Notes::default(),
             unreadable: BTreeSet::new(),
             lost: BTreeSet::new(),
             backlog: VecDeque::new(),
@@ -408,7 +415,8 @@ impl Node {
     /// Counts what the node awaits an acknowledgement for.
     #[must_use]
     pub fn awaited(&self) -> Awaited {
-        Awaited { forwards: self.links.values().map(|link| link.awaited()).sum() }
+        let links = self.links.iter().filter(|&(&peer, _)| !self.overlay.is_direct(peer));
+        Awaited { forwards: links.map(|(_, link)| link.awaited()).sum() }
     }
 
     /// Returns the numbers of the plain messages that have carried the payload with this key to
@@ -433,6 +441,12 @@ impl Node {
         self.overlay.neighbors()
     }
 
+    /// Which tree the node pushes on. It depends on the strategy, and on the last [`Input::Topology`].
+    #[must_use]
+    pub fn tree_kind(&self) -> TreeKind {
+        self.overlay.kind()
+    }
+
     /// The current settings.
     #[must_use]
     pub fn config(&self) -> &Config {
@@ -451,18 +465,6 @@ impl Node {
             self.stats.pushes_given_up += 1;
         }
         self.backlog.push_back((value, from));
-    }
-
-    /// Notes that a peer has a value, or gets it directly. Returns whether that is news. Only given
-    /// trees need this, and the notes about the oldest values are dropped.
-    pub(crate) fn note_holder(&mut self, value: ValueIx, peer: NodeId) -> bool {
-        if !matches!(self.overlay, Overlay::Given(_)) {
-            return true;
-        }
-        if self.holders.len() >= self.config.awaited_max {
-            self.holders.pop_first();
-        }
-        self.holders.insert((value, peer))
     }
 
     /// Sends a message and returns its number, or `None` if a partition drops it. With `announces`,
@@ -501,6 +503,7 @@ impl Node {
             }
             (_, Some(topology)) => Overlay::Given(topology),
         };
+        self.on_other_tree();
         self.refresh_overlay();
     }
 
@@ -531,7 +534,8 @@ impl Node {
             // Otherwise, a border would try each node of a lost zone for a whole time-out.
             self.link(peer);
         }
-        if self.links.get(&peer).is_some_and(|link| !link.is_suspect()) {
+        let is_given = self.overlay.is_given();
+        if self.links.get(&peer).is_some_and(|link| is_given || !link.is_suspect()) {
             self.pass_over(peer);
         }
     }

@@ -14,8 +14,10 @@
 
 use alloc::vec::Vec;
 
+use crate::link::Rates;
 use crate::node::Node;
 use crate::overlay::Overlay;
+use crate::peers::Speaks;
 use crate::store::{Delivery, ValueIx, Via};
 use crate::{Frame, Message, MessageId, NodeId, Output, Payload, Rumor, RumorId, Strategy};
 
@@ -171,7 +173,8 @@ impl Node {
             Message::Broadcast { payload, hops, id: name } => {
                 self.on_push(from, id, &payload, hops, name);
             }
-            Message::Ack { of } | Message::SyncOk { of, .. } => self.on_plain_answer(from, of),
+            Message::Ack { of } => self.on_plain_answer(from, of, false),
+            Message::SyncOk { of, .. } => self.on_plain_answer(from, of, true),
             Message::Gossip { payload, hops, id } => {
                 let delivery = Delivery { via: Via::Gossip, hops: hops.saturating_add(1) };
                 if let Learned::New(value) = self.learn(from, &payload, id, delivery) {
@@ -215,8 +218,13 @@ impl Node {
         let are_many = new.len() > BATCH && (is_random || new.len() * 2 > self.store.len());
         if are_many || is_history && !new.is_empty() {
             for peer in self.place.targets().filter(|&peer| peer != from) {
+                let is_untried = self.overlay.is_given() && self.speaks(peer) == Speaks::Unknown;
                 if let Some(link) = self.links.get_mut(&peer) {
-                    link.schedule_digest();
+                    link.skip_values();
+                    if is_untried {
+                        // No frame can show that this neighbor is dead, so it gets probes until it answers.
+                        link.on_silence(self.now, &Rates::of(&self.config), true);
+                    }
                 }
             }
         } else {
@@ -247,6 +255,9 @@ impl Node {
             link.on_holder(value);
         }
         self.note_holder(value, from);
+        if delivery.via == Via::Tree && from != NodeId::GUEST && self.overlay.is_direct(from) {
+            self.on_direct_delivery(value, from);
+        }
         learned
     }
 

@@ -163,18 +163,21 @@ impl Node {
 
     /// Whether the tree works, as far as the node can tell:
     ///
-    /// - All neighbors understand frames.
+    /// - All neighbors understand frames, and none is a suspect.
     /// - The uplink has sent its summary, so the two compare. The root has no uplink, and any
     ///   neighbor will do.
     fn is_well(&self) -> bool {
         let has_told =
             |peer: &NodeId| self.links.get(peer).is_some_and(|link| link.told().is_some());
+        let answers = |&peer: &NodeId| {
+            self.speaks_frames(peer) && self.links.get(&peer).is_none_or(|link| !link.is_suspect())
+        };
         // Right after the start, the link to the uplink compares by itself.
         let is_new = self.overlay.is_computed()
             && self.place.uplink.is_some()
             && self.now - self.started_at < self.round_interval().saturating_mul(2);
         is_new
-            || self.place.neighbors.iter().all(|&peer| self.speaks_frames(peer))
+            || self.place.neighbors.iter().all(answers)
                 && match &self.place.uplink {
                     Some(uplink) => has_told(uplink),
                     None => self.place.targets().any(|peer| has_told(&peer)),
@@ -209,6 +212,15 @@ impl Node {
             let own = (from, frame.incarnation);
             // Payloads that the host keeps are nothing but their names.
             let is_by_name = self.config.only_frames && self.store.is_all_kept();
+            // The first pushes on a given tree carry no names, so each node names those values itself. Two nodes with the
+            // same values would send each of them again under dozens of names.
+            if self.overlay.is_given()
+                && !is_by_name
+                && !streams.is_empty()
+                && frame.summary == self.summary()
+            {
+                return;
+            }
             let has_sent = !is_by_name && self.send_missing(own, streams);
             if is_by_name {
                 self.transfer(own, streams);

@@ -10,7 +10,7 @@
 //! Nodes send each other `gossip`. A client sends `broadcast`, `read`, and `gossip_stats`, and `requests.rs` in `gossiper-maelstrom`
 //! answers those.
 //!
-//! In the third and the fourth task, [`Node::spread_on_tree`] forwards the value to the neighbors instead.
+//! In the third and the fourth task, `tasks/failure.rs` forwards the value to the neighbors instead.
 
 use alloc::vec::Vec;
 
@@ -31,13 +31,13 @@ impl Node {
         match (self.config.strategy, &self.overlay) {
             (Strategy::Flood, Overlay::Random) => {
                 for to in self.draw_peers(usize::MAX, from) {
-                    self.flood(to, value, from.is_some());
+                    self.push_once(to, value, from.is_some());
                 }
             }
             (Strategy::Flood, overlay) => {
                 for to in overlay.neighbors().to_vec() {
                     if Some(to) != from {
-                        self.flood(to, value, from.is_some());
+                        self.push_once(to, value, from.is_some());
                     }
                 }
             }
@@ -46,7 +46,8 @@ impl Node {
                     self.gossip(to, value);
                 }
             }
-            _ => self.spread_on_tree(value, from),
+            (_, Overlay::Given(_)) => self.spread_on_given_tree(value, from),
+            _ => self.spread_on_computed_tree(value, from),
         }
     }
 
@@ -69,20 +70,14 @@ impl Node {
         self.send(to, Message::Gossip { payload, hops, id }, announces);
     }
 
-    fn spread_on_tree(&mut self, value: ValueIx, from: Option<NodeId>) {
-        let is_computed = self.overlay.is_computed();
-        // If the sender has bypassed a suspect, it also delivers to the other nodes on its side.
-        let side = from.and_then(|from| self.overlay.hop_toward(from));
+    fn spread_on_computed_tree(&mut self, value: ValueIx, from: Option<NodeId>) {
         for to in self.next_hops(value, from) {
-            let is_served = side.is_some()
-                && self.overlay.hop_toward(to) == side
-                && !self.overlay.neighbors().contains(&to);
-            if Some(to) == from || is_served {
+            if Some(to) == from {
                 continue;
             }
             let may_speak_frames = match self.speaks(to) {
                 Speaks::Frames => true,
-                Speaks::Unknown => is_computed && self.link(to).plain.len() >= PLAIN_MAX,
+                Speaks::Unknown => self.link(to).plain.len() >= PLAIN_MAX,
                 Speaks::Plain => false,
             };
             if may_speak_frames {
@@ -118,7 +113,7 @@ impl Node {
     }
 
     /// Pushes a value to a neighbor once, and awaits no acknowledgement.
-    fn flood(&mut self, to: NodeId, value: ValueIx, has_traveled: bool) {
+    pub(crate) fn push_once(&mut self, to: NodeId, value: ValueIx, has_traveled: bool) {
         if self.config.only_frames {
             return self.push_in_frame(to, value);
         }

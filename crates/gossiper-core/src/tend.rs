@@ -1,18 +1,5 @@
 //! Maintains the links to the neighbors: what is due on each of them, and which nodes take over
 //! when a neighbor falls silent.
-//!
-//! The steps of the course's third task, **failure**, stand here:
-//!
-//! 1. `spread_on_tree` in `spread.rs` forwards a new value to the neighbors. Each neighbor's [`Link`] remembers the
-//!    forward, and `on_push` in `receive.rs` acknowledges it.
-//! 2. [`Node::on_plain_answer`] takes the acknowledgement off the link.
-//! 3. After 500 ms without an acknowledgement, [`Node::tend_links`] finds the link overdue, and calls [`Node::on_overdue`].
-//! 4. [`Node::bypass`] sends the value directly to the nodes behind the silent neighbor. If that neighbor is one of
-//!    gossiper's own nodes, [`Node::pass_over`] does this instead, and later values avoid the neighbor at once.
-//! 5. [`Node::report_undelivered`] counts the failure and the direct deliveries.
-//!
-//! Nodes send each other `broadcast` and `broadcast_ack`. A client sends `topology`, `check_acks`, and `failure_stats`, and
-//! `requests.rs` in `gossiper-maelstrom` answers those.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -20,10 +7,10 @@ use core::time::Duration;
 
 use crate::link::{Due, FRAME_BYTES_MAX, FRAME_RUMORS_MAX, Link, Rates, Rtt, Surroundings};
 use crate::node::Node;
-use crate::overlay::{Attachment, Overlay, Place, View};
+use crate::overlay::{Attachment, Place, View};
 use crate::peers::Speaks;
 use crate::store::ValueIx;
-use crate::{Frame, Instant, Message, MessageId, NodeId, Output, Rumor, Strategy};
+use crate::{Frame, Instant, Message, MessageId, NodeId, Rumor, Strategy};
 
 /// After a pause, this many batches of values leave at once. The course expects four.
 const BURST: u32 = 4;
@@ -34,12 +21,18 @@ const BURST: u32 = 4;
 const FIRST_DIGEST: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// A peer has answered a plain message.
-    pub(crate) fn on_plain_answer(&mut self, from: NodeId, of: MessageId) {
+    /// A peer has answered a plain message: a sync if `is_sync`, or else a push.
+    pub(crate) fn on_plain_answer(&mut self, from: NodeId, of: MessageId, is_sync: bool) {
         self.unshared.on_answer(of);
+        // On a given tree, pushes announce no frames at first. So the probes go on until an answer shows whether the suspect
+        // can get a digest.
+        let ends_probes = is_sync || self.speaks_frames(from) || !self.overlay.is_given();
+        let is_direct = self.overlay.is_direct(from);
         let Some(link) = self.links.get_mut(&from) else { return };
         let acked = link.plain.on_ack(of);
-        if link.on_answer() {
+        if !ends_probes {
+            link.repeat_missed();
+        } else if link.on_answer() && !is_direct {
             // Only now can it get a digest.
             link.show_at_once();
             self.refresh_place();
@@ -76,8 +69,19 @@ impl Node {
             self.spend_credit();
         }
         self.repeat_unshared();
-        let mut excess = self.awaited().forwards.saturating_sub(self.config.awaited_max);
-        for link in self.links.values_mut() {
+        self.limit_awaited();
+    }
+
+    /// Gives up the acknowledgements beyond the limit. Those of direct deliveries go first, because no subtree depends on them.
+    fn limit_awaited(&mut self) {
+        let awaited: usize = self.links.values().map(|link| link.awaited()).sum();
+        let mut excess = awaited.saturating_sub(self.config.awaited_max);
+        if excess == 0 {
+            return;
+        }
+        let mut links = Vec::from_iter(&mut self.links);
+        links.sort_by_key(|&(&peer, _)| !self.overlay.is_direct(peer));
+        for (_, link) in links {
             let given_up = link.give_up(excess);
             self.stats.awaits_given_up += given_up as u64;
             excess = excess.saturating_sub(given_up);
@@ -86,17 +90,20 @@ impl Node {
 
     /// Handles a neighbor that hasn't acknowledged something in time.
     fn on_overdue(&mut self, peer: NodeId, around: &Surroundings) {
-        let is_given = matches!(self.overlay, Overlay::Given(_));
-        let speaks = self.speaks(peer);
+        let (now, is_given, speaks) = (self.now, self.overlay.is_given(), self.speaks(peer));
         let Some(link) = self.links.get_mut(&peer) else { return };
-        if speaks == Speaks::Plain || is_given && speaks == Speaks::Unknown {
+        if is_given
+            && (link.is_suspect() || link.is_plain_overdue(now, around) || link.is_lost(now))
+        {
+            self.on_timeout(peer, around);
+        } else if !is_given && speaks == Speaks::Plain {
             // Each plain message has its own time-out, and the neighbor still gets the next values.
             while self.has_budget()
-                && let Some(value) = self.take_overdue(peer, around)
+                && let Some(value) = self.link(peer).take_overdue_plain(now, around)
             {
-                self.bypass(peer, value);
+                self.report_undelivered(peer, value, &[]);
             }
-        } else if link.is_lost(self.now) {
+        } else if !is_given && link.is_lost(now) {
             self.pass_over(peer);
         } else {
             self.speak(peer, Due::Overdue, around);
@@ -107,29 +114,6 @@ impl Node {
         );
     }
 
-    fn take_overdue(&mut self, peer: NodeId, around: &Surroundings) -> Option<ValueIx> {
-        self.links.get_mut(&peer)?.take_overdue_plain(self.now, around)
-    }
-
-    /// Delivers a value directly to the nodes behind a neighbor that hasn't acknowledged it.
-    fn bypass(&mut self, neighbor: NodeId, value: ValueIx) {
-        let mut behind = match &self.overlay {
-            Overlay::Given(topology) => topology.behind(neighbor, &self.members),
-            _ => Vec::new(),
-        };
-        behind.retain(|&to| self.note_holder(value, to));
-        let mut direct = 0;
-        for to in behind {
-            if self.speaks_frames(to) {
-                self.link(to).owe(value);
-                direct += 1;
-            } else {
-                direct += usize::from(self.push_plainly(to, value, true).is_some());
-            }
-        }
-        self.report_undelivered(neighbor, value, direct);
-    }
-
     /// Suspects a neighbor that has fallen silent. The nodes that take its place get the values
     /// that it hasn't acknowledged.
     pub(crate) fn pass_over(&mut self, peer: NodeId) {
@@ -137,6 +121,9 @@ impl Node {
         let Some(link) = self.links.get_mut(&peer) else { return };
         let undelivered = link.suspect(self.now, &rates);
         self.schedule.on_tree_failure(self.now);
+        if self.overlay.is_given() {
+            return undelivered.into_iter().for_each(|value| self.bypass(peer, value));
+        }
         self.unmeasured_suspects += u32::from(self.usual_rtt.is_none());
         let before = self.place.clone();
         self.refresh_place();
@@ -144,20 +131,12 @@ impl Node {
         for value in undelivered {
             let heirs = self.heirs(value, peer, &before);
             heirs.iter().for_each(|&heir| self.link(heir).owe(value));
-            self.report_undelivered(peer, value, heirs.len());
+            self.report_undelivered(peer, value, &heirs);
         }
         if was_uplink && self.next_round().is_some() {
             // The next uplink may be silent too, and it takes a time-out to find out.
             self.begin_round(true);
         }
-    }
-
-    fn report_undelivered(&mut self, neighbor: NodeId, value: ValueIx, direct: usize) {
-        self.stats.failures += 1;
-        self.unshared.failed_at = Some(self.now);
-        self.stats.direct_deliveries += direct as u64;
-        let payload = self.store.payload(value);
-        self.outbox.push(Output::Undelivered { neighbor, payload, direct });
     }
 
     pub(crate) fn watched(&self) -> Watched<'_> {
@@ -229,6 +208,10 @@ impl Node {
             self.links.get_mut(&from).into_iter().for_each(|link| link.on_refused());
             self.refresh_place();
         }
+        if self.overlay.is_given() {
+            // The refusal may be all that another program says to a probe.
+            self.links.get_mut(&from).into_iter().for_each(|link| _ = link.on_answer());
+        }
     }
 
     /// Handles what a frame says about its link.
@@ -236,11 +219,14 @@ impl Node {
         let (rates, own) = (Rates::of(&self.config), self.streams.incarnation());
         let now = self.now;
         let heard = self.link(from).on_frame(now, &rates, own, frame);
-        heard.held.iter().for_each(|&value| self.unshared.on_held(value));
+        for &value in &heard.held {
+            self.unshared.on_held(value);
+            self.note_holder(value, from);
+        }
         if let Some(round_trip) = heard.round_trip {
             self.usual_rtt = Some(Rtt::with(self.usual_rtt, round_trip));
         }
-        if heard.is_back && self.config.only_frames {
+        if heard.is_back && self.config.only_frames && !self.overlay.is_direct(from) {
             // The other nodes return to this peer at other moments, and values get lost in between. The probe's digest
             // came too early for those values.
             self.link(from).show_at_once();
@@ -255,7 +241,7 @@ impl Node {
     /// Gathers what links need to know to decide when they need attention.
     fn surroundings(&mut self) -> Surroundings {
         let mut rates = Rates::of(&self.config);
-        let plain_timeout = matches!(self.overlay, Overlay::Given(_)).then_some(rates.timeout);
+        let given_timeout = self.overlay.is_given().then_some(rates.timeout);
         let first_digest = match self.config.strategy {
             Strategy::Hybrid => FIRST_DIGEST.max(self.config.gossip_interval),
             Strategy::Flood | Strategy::Tree | Strategy::Gossip => FIRST_DIGEST,
@@ -270,16 +256,18 @@ impl Node {
         let acks_from = if has_passed_on { Instant::START } else { values_at };
         // Different for each node, and at most half a time-out.
         let share = (self.me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u32;
+        let digests_from = self.started_at + first_digest;
         Surroundings {
             rates,
             values_at,
             acks_from: acks_from.max(self.relief.next_release().unwrap_or_default()),
             usual_rtt: self.usual_rtt,
             turns: self.turns_of_other_links(),
-            plain_timeout,
+            given_timeout,
             summary: self.summary(),
             learned_at: self.learned_at,
-            digests_from: self.started_at + first_digest,
+            digests_from,
+            probes_from: if self.config.only_frames { Instant::START } else { digests_from },
             jitter: self.config.ack_timeout / 512 * share,
         }
     }
@@ -339,6 +327,10 @@ impl Node {
 
     fn due_links(&self, around: &Surroundings) -> Vec<(NodeId, Due)> {
         let due = self.links.iter().filter_map(|(&peer, link)| {
+            if around.given_timeout.is_some() && link.is_plain_overdue(self.now, around) {
+                // `check_acks` must find this, even if a probe has been due for longer.
+                return Some((peer, Due::Overdue));
+            }
             let (at, due) = link.next(around)?;
             (at <= self.now).then_some((peer, due))
         });
@@ -356,14 +348,19 @@ impl Node {
         let speaks_frames = self.speaks_frames(peer);
         let Self { links, store, now, .. } = self;
         let Some(link) = links.get_mut(&peer) else { return };
-        let has_digest = link.takes_digest(*now, around);
+        // Whatever a suspect gets is a probe, except for the values on a given tree.
+        let is_suspect = link.is_suspect();
+        let is_probe = is_suspect && due != Due::Values;
+        let has_digest = (is_probe || !is_suspect) && link.takes_digest(*now, around);
         if !speaks_frames {
-            return self.speak_plainly(peer, has_digest);
+            let is_unknown = self.speaks(peer) == Speaks::Unknown;
+            let asks = has_digest && is_unknown || is_probe && self.overlay.is_given();
+            return self.speak_plainly(peer, asks);
         }
-        let asks = has_digest || due == Due::Overdue;
+        let asks = has_digest || is_suspect || due == Due::Overdue;
         let (frame, values) = link.frame(*now, around, asks, has_digest, |value| store.size(value));
         debug_assert!(
-            due != Due::Ack || has_digest || !values.is_empty() || !frame.asks,
+            due != Due::Ack || has_digest || is_probe || !values.is_empty() || !frame.asks,
             "a bare acknowledgement asks {peer} for an answer, so the two would never rest"
         );
         let values = values.into_iter().filter(|&value| self.store.has(value));
@@ -383,8 +380,8 @@ impl Node {
     }
 
     /// Sends a neighbor its values one by one, because it doesn't understand frames or hasn't shown
-    /// yet that it does. Instead of a digest, it gets an empty sync. Its answer shows whether it
-    /// understands frames.
+    /// yet that it does. With `asks`, it gets an empty sync instead of a digest or a probe. Its answer shows
+    /// whether it understands frames.
     fn speak_plainly(&mut self, peer: NodeId, asks: bool) {
         for value in self.link(peer).take_owed() {
             let has_traveled = self.store.delivery(value).hops > 0 || self.overlay.is_direct(peer);
@@ -392,7 +389,7 @@ impl Node {
             let now = self.now;
             self.link(peer).plain.on_sent(id, now, value);
         }
-        if asks && self.speaks(peer) == Speaks::Unknown {
+        if asks {
             let announces = self.peers.announces_on_sync(peer, true);
             self.send(peer, Message::Sync { payloads: Vec::new() }, announces);
         }

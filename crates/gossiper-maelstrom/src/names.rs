@@ -13,6 +13,9 @@ const STRANGERS_MAX: usize = 65_536;
 /// The longest name of a node besides the members.
 const NAME_BYTES_MAX: usize = 256;
 
+/// How many nodes a line of the log names.
+const NAMED_MAX: usize = 5;
+
 /// The bit that tells the numbers of strangers from those of members.
 const STRANGER_BIT: u64 = 1 << 63;
 
@@ -73,6 +76,15 @@ impl Names {
     /// The name of a node that has a number from here.
     pub(crate) fn name(&self, id: NodeId) -> &str {
         if self.is_member(id) { &self.members[id.0 as usize] } else { &self.strangers[&id] }
+    }
+
+    /// Names the first few of these nodes, for the log.
+    pub(crate) fn list(&self, nodes: &[NodeId]) -> String {
+        let named = Vec::from_iter(nodes.iter().take(NAMED_MAX).map(|&node| self.name(node)));
+        match nodes.len() - named.len() {
+            0 => named.join(", "),
+            more => format!("{} and {more} more", named.join(", ")),
+        }
     }
 }
 

@@ -4,9 +4,10 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use gossiper_core::{Input, Instant, Node, NodeId, Outbox, Refusal, Topology, Via};
+use gossiper_core::{Input, Instant, Node, NodeId, Outbox, Refusal, Strategy, Topology, Via};
 use gossiper_wire as wire;
 use gossiper_wire::{Body, List, Quotient, Value};
+use log::{info, warn};
 
 use crate::names::Names;
 use crate::theory;
@@ -186,8 +187,33 @@ impl Desk {
             links.push((node, neighbors));
         }
         let topology = Topology::new(self.me, &links);
+        let has_cycle = topology.has_cycle();
         self.node.handle(now, Input::Topology(topology), outbox);
+        self.log_topology(&links, has_cycle);
         Some(Body::TopologyOk)
+    }
+
+    /// Tells the log if the node doesn't use a topology as its sender may expect.
+    fn log_topology(&self, links: &[(NodeId, Vec<NodeId>)], has_cycle: bool) {
+        let (me, strategy) = (self.names.name(self.me), self.node.config().strategy);
+        let named = || links.iter().flat_map(|(node, neighbors)| neighbors.iter().chain([node]));
+        if strategy == Strategy::Gossip {
+            info!("{me} ignores the topology, because the strategy gossip pushes to random peers");
+        } else if !named().any(|&node| node == self.me) {
+            warn!("{me} ignores the topology, because it doesn't name {me}");
+        } else if has_cycle && strategy != Strategy::Flood {
+            let neighbors = self.names.list(self.node.neighbors());
+            info!(
+                "the topology has cycles, so {me} computes a tree instead, with the neighbors [{neighbors}]"
+            );
+        } else {
+            let strangers =
+                BTreeSet::from_iter(named().filter(|&&node| !self.names.is_member(node)));
+            if !strangers.is_empty() {
+                let strangers = self.names.list(&Vec::from_iter(strangers.into_iter().copied()));
+                warn!("the topology names nodes that node_ids doesn't list: {strangers}");
+            }
+        }
     }
 
     fn broadcast(

@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
-use gossiper_core::{Input, Instant, Message, MessageId, Node, NodeId, Outbox, Output, Refusal};
+use gossiper_core::{
+    Input, Instant, Message, MessageId, Node, NodeId, Outbox, Output, Refusal, TreeKind,
+};
 use gossiper_wire::{Body, BodyError, Envelope, encode};
 use log::{debug, info, warn};
 
@@ -224,15 +226,11 @@ impl Running {
     /// Does what the core wants done. `guest` is who sent what it answers.
     fn carry_out(&mut self, guest: &str, out: &mut Vec<u8>) {
         let Self { me, desk, outbox, joined } = self;
-        // The core goes around a silent neighbor one node after the other, and then says so.
-        let mut around: Vec<NodeId> = Vec::new();
+        let receivers = outbox.take_receivers();
+        let mut receivers = &receivers[..];
         for output in outbox.drain() {
             match output {
                 Output::Send { to, id, dialect, message } => {
-                    match message {
-                        Message::Broadcast { .. } => around.push(to),
-                        _ => around.clear(),
-                    }
                     let dest = if to == NodeId::GUEST { guest } else { desk.names.name(to) };
                     joined.clear();
                     let (body, of) = translate::from_core(&message, &desk.names, joined);
@@ -242,39 +240,31 @@ impl Running {
                 // The store is read when a client asks for it.
                 Output::Deliver { .. } | Output::Missed { .. } => {}
                 Output::Undelivered { neighbor, payload, direct } => {
-                    let sent = around.len().checked_sub(direct).map(|first| &around[first..]);
+                    let sent = receivers.split_off(..direct).unwrap_or_default();
                     warn!(
                         "{} has not acknowledged {} within {} ms: {}",
                         desk.names.name(neighbor),
                         shortened(translate::text(payload.bytes())),
                         desk.node.config().ack_timeout.as_millis(),
-                        gone_around(&desk.names, sent.unwrap_or_default(), direct),
+                        gone_around(&desk.names, sent, desk.node.tree_kind()),
                     );
-                    around.clear();
                 }
             }
         }
     }
 }
 
-/// Nodes that a line of the log names.
-const NAMED_MAX: usize = 5;
-
-/// The nodes that got a value around a silent neighbor. There are `count`; if they get it later,
-/// together with other values, their names are not known yet.
-fn gone_around(names: &Names, sent: &[NodeId], count: usize) -> String {
-    if count == 0 {
+/// Says which nodes get a value in place of a silent neighbor, and why.
+fn gone_around(names: &Names, sent: &[NodeId], tree: TreeKind) -> String {
+    if sent.is_empty() {
         return "no other node needs it".into();
     }
-    if sent.is_empty() {
-        return format!("it goes to {count} others in its place");
-    }
-    let named = sent.iter().take(NAMED_MAX).map(|&node| names.name(node)).collect::<Vec<_>>();
-    let more = match sent.len().saturating_sub(NAMED_MAX) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
+    let why = match tree {
+        TreeKind::Whole => " behind it",
+        TreeKind::Partial => ", because the topology doesn't show which nodes depend on it",
+        _ => " in its place",
     };
-    format!("sent directly to {}{more} behind it", named.join(", "))
+    format!("sent directly to {}{why}", names.list(sent))
 }
 
 /// Whether a type is that of an answer, and so nothing that one could ask for. An acknowledgement

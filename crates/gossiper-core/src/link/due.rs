@@ -32,6 +32,8 @@ pub(crate) struct Rates {
     ack_delay_max: Duration,
     /// How much later than its successor a frame may arrive before it counts as lost.
     pub(super) reorder: Duration,
+    /// How much longer it waits at most for its sender to pass values on.
+    passing_on: Duration,
     /// The shortest time-out for an answer.
     pub(crate) timeout: Duration,
     /// How much longer than usual a round trip may take before the link keeps less in flight.
@@ -51,6 +53,7 @@ impl Rates {
         Self {
             ack_delay: (timeout / 2).max(config.pace.saturating_mul(3) / 2),
             ack_delay_max: timeout.saturating_mul(4),
+            passing_on: config.pace.saturating_add(config.pace / 10),
             reorder: timeout / 10,
             queueing: timeout / 5,
             frame_bytes: if config.only_frames { 32 << 10 } else { FRAME_BYTES_MAX },
@@ -78,14 +81,16 @@ pub(crate) struct Surroundings {
     pub(crate) usual_rtt: Option<Rtt>,
     /// How long the node's other links may take up its uplink before a link gets its turn. That extends the time-outs of frames.
     pub(crate) turns: Duration,
-    /// The time-out of plain messages, if round trips don't extend it. The protocol fixes it on a
-    /// given tree.
-    pub(crate) plain_timeout: Option<Duration>,
+    /// On a given tree, the time-out of plain messages. The protocol fixes it, so round trips don't extend it.
+    pub(crate) given_timeout: Option<Duration>,
     pub(crate) summary: Summary,
     /// When the node last learned a value.
     pub(crate) learned_at: Instant,
     /// Before this, a digest goes out only if the link is in doubt.
     pub(crate) digests_from: Instant,
+    /// Before this, a suspect on a given tree gets no probe unless it has sent a frame. It may be a program that expects no
+    /// timed traffic yet.
+    pub(crate) probes_from: Instant,
     /// Spreads the digests of nodes that begin to differ at the same time.
     pub(crate) jitter: Duration,
 }
@@ -93,16 +98,27 @@ pub(crate) struct Surroundings {
 impl Link {
     /// Returns when the link next needs attention, and why.
     pub(crate) fn next(&self, around: &Surroundings) -> Option<(Instant, Due)> {
-        if let Some(suspect) = self.health.suspect {
-            let answer = self.inbound.is_asked.then_some((around.acks_from, Due::Ack));
-            return answer.or(Some((suspect.next_probe, Due::Probe)));
-        }
-        let timers = [
-            (self.overdue_at(around), Due::Overdue),
-            (self.values_at(around), Due::Values),
-            (self.ack_at(around), Due::Ack),
-            (self.digest_at(around), Due::Digest),
-        ];
+        let timers = match self.health.suspect {
+            None => [
+                (self.overdue_at(around), Due::Overdue),
+                (self.values_at(around), Due::Values),
+                (self.ack_at(around), Due::Ack),
+                (self.digest_at(around), Due::Digest),
+            ],
+            Some(suspect) if around.given_timeout.is_some() => {
+                let skipped = self.sync.has_skipped.then(|| suspect.since + around.rates.timeout);
+                let probes_from =
+                    if self.sync.told.is_some() { Instant::START } else { around.probes_from };
+                [
+                    (skipped.into_iter().chain(self.plain_overdue_at(around)).min(), Due::Overdue),
+                    (self.owes_values().then_some(around.values_at), Due::Values),
+                    (self.ack_at(around), Due::Ack),
+                    (Some(suspect.next_probe.max(probes_from)), Due::Probe),
+                ]
+            }
+            Some(_) if self.inbound.is_asked => return Some((around.acks_from, Due::Ack)),
+            Some(suspect) => return Some((suspect.next_probe, Due::Probe)),
+        };
         let armed = timers.into_iter().filter_map(|(at, due)| Some((at?, due)));
         armed.min_by_key(|&(at, _)| at)
     }
@@ -118,7 +134,10 @@ impl Link {
     /// one never shortens it.
     pub(super) fn patience(&self, around: &Surroundings) -> Duration {
         let rtt = self.health.rtt.or(around.usual_rtt).map_or(Duration::ZERO, Rtt::timeout);
-        rtt.saturating_add(around.rates.ack_delay).max(around.rates.timeout)
+        // On a given tree, a false alarm shows in the counters, and plain messages would raise none.
+        let passing_on = around.given_timeout.map_or(Duration::ZERO, |_| around.rates.passing_on);
+        let delay = around.rates.ack_delay.saturating_add(passing_on);
+        rtt.saturating_add(delay).max(around.rates.timeout)
     }
 
     /// When the neighbor's next acknowledgement is overdue. The neighbor may wait with it while
@@ -148,7 +167,7 @@ impl Link {
     /// When the acknowledgement of the oldest plain message is overdue.
     pub(super) fn plain_overdue_at(&self, around: &Surroundings) -> Option<Instant> {
         let sent = self.plain.oldest()?;
-        Some(sent + around.plain_timeout.unwrap_or_else(|| self.patience(around)))
+        Some(sent + around.given_timeout.unwrap_or_else(|| self.patience(around)))
     }
 
     fn ack_at(&self, around: &Surroundings) -> Option<Instant> {

@@ -6,8 +6,14 @@ use crate::store::ValueIx;
 
 impl Link {
     /// `unused` is the first place that no value has had, and `number_max` the highest number that the
-    /// node may have given a frame.
-    pub(crate) fn check_invariants(&self, peer: NodeId, unused: ValueIx, number_max: u64) {
+    /// node may have given a frame. `is_given` says whether the tree is given.
+    pub(crate) fn check_invariants(
+        &self,
+        peer: NodeId,
+        unused: ValueIx,
+        number_max: u64,
+        is_given: bool,
+    ) {
         let out = &self.out;
         let (mut values, mut bytes, mut number) = (0, 0, 0);
         for sent in &out.in_flight {
@@ -24,7 +30,15 @@ impl Link {
             out.owed.last()
         );
         assert!(
-            !self.is_suspect() || out.owed.is_empty() && self.awaited() == 0,
+            !self.is_suspect() || out.awaited == 0,
+            "values in frames to the suspect {peer} have no time-out"
+        );
+        assert!(
+            self.is_suspect() || out.missed.is_empty(),
+            "{peer} answers, but doesn't get the values that it has missed"
+        );
+        assert!(
+            !self.is_suspect() || is_given || out.owed.is_empty() && self.awaited() == 0,
             "values wait for the suspect {peer}, instead of going around it"
         );
         self.inbound.window.check_invariants(peer);

@@ -10,6 +10,7 @@ mod invariants;
 mod plain;
 mod progress;
 mod rtt;
+mod silence;
 mod window;
 
 use alloc::collections::{BTreeSet, VecDeque};
@@ -64,6 +65,8 @@ struct Sent {
 struct Outbound {
     /// Values that wait for the next frame.
     owed: BTreeSet<ValueIx>,
+    /// Direct deliveries that have timed out. They go out again once the suspect answers.
+    missed: BTreeSet<ValueIx>,
     in_flight: VecDeque<Sent>,
     /// How many values are in flight.
     awaited: usize,
@@ -111,6 +114,8 @@ struct Health {
 struct Suspect {
     since: Instant,
     next_probe: Instant,
+    /// Whether its probes carry a digest, and it gets another once it answers.
+    is_compared: bool,
 }
 
 /// Whether both ends hold the same values.
@@ -126,6 +131,8 @@ struct Sync {
     announced: Announced,
     /// The link is in doubt, so a digest must go out.
     owes_digest: bool,
+    /// Some values were left to a digest, which the neighbor hasn't acknowledged yet.
+    has_skipped: bool,
     /// When the last digest went out.
     showed: Instant,
 }
@@ -247,9 +254,16 @@ impl Link {
 
     /// Adds a value to the next frame. A suspect gets a digest instead once it is back.
     pub(crate) fn owe(&mut self, value: ValueIx) {
-        if !self.is_suspect() && self.out.owed.insert(value) && self.out.owed.len() > OWED_MAX {
+        if !self.is_suspect() {
+            self.enqueue(value);
+        }
+    }
+
+    /// Adds a value to the next frame, even for a suspect.
+    pub(crate) fn enqueue(&mut self, value: ValueIx) {
+        if self.out.owed.insert(value) && self.out.owed.len() > OWED_MAX {
             self.out.owed.pop_first();
-            self.sync.owes_digest = true;
+            self.skip_values();
         }
     }
 
@@ -281,6 +295,7 @@ impl Link {
     /// The neighbor holds this value, so it needn't get it.
     pub(crate) fn on_holder(&mut self, value: ValueIx) {
         self.out.owed.remove(&value);
+        self.out.missed.remove(&value);
     }
 
     /// The neighbor has shown which values it holds. Those must not delay the ones that it lacks.
@@ -355,9 +370,12 @@ impl Link {
             self.health.rtt = Some(Rtt::with(self.health.rtt, sample));
             self.out.flow.on_round_trip(now, newest, sample, rates.queueing);
             self.health.answered = Some(now);
-            heard.held = held;
             heard.round_trip = Some(sample);
             heard.is_back = self.on_answer();
+            if heard.is_back {
+                held.iter().for_each(|&value| self.on_holder(value));
+            }
+            heard.held = held;
         }
         debug_assert!(
             frame.acked.iter().filter(|acked| acked.incarnation == own).all(|acked| {
@@ -388,6 +406,9 @@ impl Link {
         let out = &mut self.out;
         let arrived = out.in_flight.iter().filter(|sent| has_come(sent.number));
         let newest = arrived.clone().map(|sent| sent.at).max()?;
+        if !self.sync.owes_digest && arrived.clone().any(|sent| sent.has_digest) {
+            self.sync.has_skipped = false;
+        }
         let late = arrived.clone().flat_map(|sent| &sent.overdue);
         for value in late.clone() {
             out.owed.remove(value);
@@ -414,13 +435,13 @@ impl Link {
     /// suspect until now.
     pub(crate) fn on_answer(&mut self) -> bool {
         self.health.struck = None;
-        let is_back = self.health.suspect.take().is_some();
-        if is_back {
-            // Only probes are in flight. Other nodes have got the values, and pass them on.
-            self.out.in_flight.clear();
-            self.sync.owes_digest = true;
-        }
-        is_back
+        let Some(suspect) = self.health.suspect.take() else { return false };
+        // No frame in flight awaits values. On a computed tree, other nodes have got the values, and pass them on.
+        self.out.in_flight.clear();
+        self.sync.owes_digest |= suspect.is_compared;
+        self.out.owed.extend(self.plain.take_unnumbered());
+        self.repeat_missed();
+        true
     }
 
     /// Decides what an overdue acknowledgement means. A neighbor that has been silent since the
@@ -441,14 +462,18 @@ impl Link {
         false
     }
 
-    /// Takes the next value that a plain neighbor hasn't acknowledged in time.
+    /// Whether a value with a time-out of its own is overdue.
+    pub(crate) fn is_plain_overdue(&self, now: Instant, around: &Surroundings) -> bool {
+        self.plain_overdue_at(around).is_some_and(|at| at <= now)
+    }
+
+    /// Takes the next value whose own time-out has passed.
     pub(crate) fn take_overdue_plain(
         &mut self,
         now: Instant,
         around: &Surroundings,
     ) -> Option<ValueIx> {
-        let is_overdue = self.plain_overdue_at(around)? <= now;
-        if is_overdue { self.plain.give_up() } else { None }
+        if self.is_plain_overdue(now, around) { self.plain.give_up() } else { None }
     }
 
     /// The neighbor doesn't understand frames, so their values must go out in plain messages.
@@ -475,12 +500,13 @@ impl Link {
     /// The neighbor doesn't answer, so it becomes a suspect. Returns the values that it hasn't
     /// acknowledged.
     pub(crate) fn suspect(&mut self, now: Instant, rates: &Rates) -> Vec<ValueIx> {
-        self.health.suspect = Some(Suspect { since: now, next_probe: now + rates.reorder });
+        let next_probe = now + rates.reorder;
+        self.health.suspect = Some(Suspect { since: now, next_probe, is_compared: true });
         self.take_undelivered()
     }
 
     /// Takes all values that wait for the neighbor or that it hasn't acknowledged.
-    fn take_undelivered(&mut self) -> Vec<ValueIx> {
+    pub(crate) fn take_undelivered(&mut self) -> Vec<ValueIx> {
         let out = &mut self.out;
         let mut values = core::mem::take(&mut out.owed);
         // The frames stay in flight without their values. A late acknowledgement still measures the
@@ -503,7 +529,7 @@ impl Link {
             Some(suspect) => {
                 let wait = ((now - suspect.since) / PROBE_PART).min(PROBE_MAX).max(patience);
                 suspect.next_probe = now + wait + around.jitter;
-                true
+                suspect.is_compared
             }
             None => self.digest_at(around).is_some_and(|at| at <= now),
         };
@@ -523,7 +549,7 @@ impl Link {
         has_digest: bool,
         size: impl Fn(ValueIx) -> usize,
     ) -> (Frame, Vec<ValueIx>) {
-        let is_silent = self.awaits_answer_too_long(now, &around.rates);
+        let is_silent = self.awaits_answer_too_long(now, around);
         let Self { out, inbound, .. } = self;
         let (mut values, mut bytes) = (Vec::new(), 0);
         while let Some(&value) = out.owed.first().filter(|_| out.flow.has_room(bytes)) {
@@ -568,14 +594,23 @@ impl Link {
         (inbound.unacked_since, inbound.is_asked) = (None, false);
         // If this frame is lost, the neighbor's own time-out finds the gap.
         inbound.window.report_at = None;
+        if self.is_suspect() && !values.is_empty() {
+            self.await_singly(now);
+        }
         (frame, values)
     }
 
     /// Whether the next frame with values must ask for an acknowledgement. The neighbor delays its acknowledgement while
     /// frames keep coming, so only a request shows soon that it has fallen silent.
-    fn awaits_answer_too_long(&self, now: Instant, rates: &Rates) -> bool {
-        let Some(first) = self.out.in_flight.front() else { return false };
-        if rates.asks_early {
+    fn awaits_answer_too_long(&self, now: Instant, around: &Surroundings) -> bool {
+        let rates = &around.rates;
+        let Some((first, last)) = self.out.in_flight.front().zip(self.out.in_flight.back()) else {
+            return false;
+        };
+        if around.given_timeout.is_some() && now - last.at > rates.ack_delay {
+            // This pause starts the time-out. If latencies vary, the neighbor sees no pause, and would keep waiting.
+            true
+        } else if rates.asks_early {
             // A frame from the neighbor proves nothing, because it may have crossed the frames in flight.
             now >= first.at.max(self.out.asked) + rates.ack_delay
         } else {
@@ -595,7 +630,9 @@ impl Link {
                     "the link awaits values, but no frame is in flight"
                 );
                 self.out.count();
-                self.sync.owes_digest = true;
+                self.skip_values();
+            } else if self.is_suspect() {
+                self.skip_values();
             }
         }
         before - self.awaited()

@@ -1,14 +1,16 @@
 //! Plain messages, for a neighbor that doesn't understand frames or hasn't shown yet that it does.
-//! Each carries one value and has an acknowledgement of its own.
+//! Each carries one value and has an acknowledgement of its own. So each has its own time-out, and the
+//! values of a frame get one here when its receiver [falls silent](super::Link::on_silence).
 
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 
 use crate::store::ValueIx;
 use crate::{Instant, MessageId};
 
 #[derive(Debug)]
 struct Sent {
-    /// `None` if a partition dropped the message, so that no acknowledgement can arrive.
+    /// `None` if a partition dropped the message, or if the value is from a frame.
     id: Option<MessageId>,
     at: Instant,
     value: ValueIx,
@@ -26,7 +28,16 @@ impl Plain {
     }
 
     pub(crate) fn on_sent(&mut self, id: Option<MessageId>, at: Instant, value: ValueIx) {
-        self.sent.push_back(Sent { id, at, value });
+        let place = self.sent.partition_point(|sent| sent.at <= at);
+        self.sent.insert(place, Sent { id, at, value });
+    }
+
+    /// Takes the values that no plain acknowledgement can name.
+    pub(super) fn take_unnumbered(&mut self) -> Vec<ValueIx> {
+        let unnumbered = self.sent.iter().filter(|sent| sent.id.is_none());
+        let values = unnumbered.map(|sent| sent.value).collect();
+        self.sent.retain(|sent| sent.id.is_some());
+        values
     }
 
     /// An acknowledgement has arrived. Returns when the message was sent, and its value, if it is

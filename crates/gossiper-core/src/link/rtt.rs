@@ -10,7 +10,7 @@ pub(crate) struct Rtt {
 }
 
 /// A longer sample counts as this. It is more likely that the machine was asleep. A guess.
-const SAMPLE_MAX: Duration = Duration::from_secs(10);
+pub(super) const SAMPLE_MAX: Duration = Duration::from_secs(10);
 
 impl Rtt {
     /// Adds a sample to an estimate, or starts one with it.

@@ -6,7 +6,8 @@ use crate::store::ValueIx;
 
 impl Node {
     /// The neighbor through which the node reaches the rest of the cluster at the moment. The root
-    /// has none, and neither has a node that has taken over from it.
+    /// has none, and neither has a node that has taken over from it. On a given tree, the uplink stays the same
+    /// while it is silent.
     #[must_use]
     pub fn uplink(&self) -> Option<NodeId> {
         self.place.uplink

@@ -3,7 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::{Place, View};
+use super::Place;
 use crate::NodeId;
 use crate::members::Roster;
 
@@ -114,21 +114,17 @@ impl Topology {
         self.hops.get(&node).copied().filter(|_| self.is_whole)
     }
 
-    /// Finds the node's place. The node delivers directly to all nodes behind a suspect. Its uplink
-    /// is the neighbor on the way to the first node of the tree, so each link has one upper end.
-    pub(super) fn place(&self, members: &Roster, view: &impl View) -> Place {
-        let (suspects, mut neighbors): (Vec<_>, Vec<_>) =
-            self.neighbors().iter().partition(|&&neighbor| view.is_suspect(neighbor));
-        for &suspect in &suspects {
-            let behind = self.behind(suspect, members).into_iter();
-            neighbors.extend(behind.filter(|&node| !view.is_suspect(node)));
-        }
+    pub(super) fn is_whole(&self) -> bool {
+        self.is_whole
+    }
+
+    /// Finds the node's place, which doesn't depend on who answers. Its uplink is the neighbor on the way to the first node
+    /// of the tree, so each link has one upper end.
+    pub(super) fn place(&self) -> Place {
         let first = self.hops.first_key_value().filter(|&(&first, _)| first < self.me);
-        let uplink = first.map(|(_, &hop)| hop).filter(|&hop| !view.is_suspect(hop));
-        let mut place = Place { uplink, neighbors, ..Place::default() };
-        place.neighbors.sort_unstable();
-        place.neighbors.dedup();
-        place
+        let mut neighbors = self.neighbors().to_vec();
+        neighbors.sort_unstable();
+        Place { uplink: first.map(|(_, &hop)| hop), neighbors, ..Place::default() }
     }
 }
 

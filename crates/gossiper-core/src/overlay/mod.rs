@@ -36,6 +36,20 @@ pub(crate) enum Overlay {
     Zoned(Box<Zoned>),
 }
 
+/// Which tree a node pushes on, and how much of it the node knows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum TreeKind {
+    /// There is no tree, and values go to random peers.
+    None,
+    /// The host has given one tree with all members. So the node knows which nodes lie behind each neighbor.
+    Whole,
+    /// The host has given other links, such as only the node's own. Any node may lie behind a neighbor.
+    Partial,
+    /// The nodes compute a tree from the member list.
+    Computed,
+}
+
 /// A node's peers, as far as an overlay needs to know them.
 pub(crate) trait View {
     /// Whether a peer doesn't answer.
@@ -106,6 +120,20 @@ impl Overlay {
             Shape::Mesh => Self::Computed(Computed::new(members.clone())),
             Shape::Sparse { uplink } => Self::Sparse(Sparse { wanted: uplink }),
         }
+    }
+
+    pub(crate) fn kind(&self) -> TreeKind {
+        match self {
+            Self::Random => TreeKind::None,
+            Self::Given(topology) if topology.is_whole() => TreeKind::Whole,
+            Self::Given(_) => TreeKind::Partial,
+            Self::Computed(_) | Self::Sparse(_) | Self::Zoned(_) => TreeKind::Computed,
+        }
+    }
+
+    /// Whether the host has given the tree.
+    pub(crate) fn is_given(&self) -> bool {
+        matches!(self, Self::Given(_))
     }
 
     /// Whether the nodes find the tree by themselves.
@@ -180,7 +208,7 @@ impl Overlay {
     pub(crate) fn place(&self, members: &Roster, view: &impl View) -> Place {
         match self {
             Self::Random => Place::default(),
-            Self::Given(topology) => topology.place(members, view),
+            Self::Given(topology) => topology.place(),
             Self::Computed(tree) => tree.place(view),
             Self::Sparse(tree) => tree.place(members, view),
             Self::Zoned(zoned) => zoned.place(members, view),

@@ -289,8 +289,8 @@ fn a_neighbor_that_dies_after_a_late_acknowledgement_is_found_out() {
     let (mut root, first) = repeating();
     root.receive(1, acknowledging(&first));
     root.wait(10_000);
-    root.broadcast();
-    assert_eq!(sequences(&root.take()), [0_u64; 0], "a suspect gets no values");
+    let probe = root.take().pop().expect("a suspect is probed");
+    assert!(probe.frame.asks && probe.has_digest() && probe.at > 8_000, "{probe:?}");
 }
 
 #[test]

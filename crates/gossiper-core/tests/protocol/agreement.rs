@@ -394,9 +394,9 @@ fn failures_and_direct_deliveries_are_as_many_as_were_reported() {
     }
     cluster.run_for(Duration::from_secs(5));
     let mut reported = vec![(0, 0); 13];
-    for &(place, direct) in &cluster.undelivered {
-        reported[place].0 += 1;
-        reported[place].1 += direct as u64;
+    for warning in &cluster.warnings {
+        reported[warning.node].0 += 1;
+        reported[warning.node].1 += warning.receivers.len() as u64;
     }
     assert!(reported[0].1 > 0);
     for place in (0..13).filter(|&place| place != 1) {

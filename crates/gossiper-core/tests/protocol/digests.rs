@@ -67,11 +67,14 @@ fn a_node_shows_no_digest_to_an_uplink_whose_latest_summary_equals_its_own() {
 
 #[test]
 fn on_a_given_tree_a_node_compares_only_with_an_uplink_that_speaks_frames_and_never_in_a_flood() {
-    let compared = |strategy, speakers| {
+    let compared = |strategy, speakers: &[u64]| {
         let mut node = on_a_line(strategy, speakers);
         node.broadcast();
         for sent in node.take() {
             node.receive(sent.to, not_relaying(sent.to, acknowledging([&sent])));
+        }
+        for (peer, of) in [(0, 0), (2, 1)].into_iter().filter(|_| speakers.is_empty()) {
+            node.receive_plainly(peer, Message::Ack { of: gossiper_core::MessageId(of) });
         }
         node.wait_answering(MINUTE, |sent| {
             Some(not_relaying(sent.to, agreeing_answer(&sent.frame)))

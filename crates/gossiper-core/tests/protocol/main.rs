@@ -14,6 +14,7 @@ mod dialogue;
 mod digests;
 mod exchange;
 mod failures;
+mod fallback;
 mod flow;
 mod forgotten;
 mod growth;

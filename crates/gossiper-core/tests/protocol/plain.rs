@@ -115,13 +115,12 @@ fn a_part_of_a_tree_sends_a_bypassing_value_to_everyone_not_known_to_have_it() {
 }
 
 #[test]
-fn a_value_that_came_directly_bypasses_a_silent_neighbor_too() {
+fn a_value_that_came_directly_is_forwarded_toward_its_sender_but_without_a_bypass() {
     let mut bench = on_a_line(5);
-    // 3 isn't a neighbor. It may be another program, which delivers to only some of the nodes.
     let forwarded = messages(bench.receive_plainly(3, 5, push("7", Some(0))));
     assert_eq!(forwarded, [(3, ack(5)), (1, push("7", Some(1)))]);
-    assert_eq!(receivers(bench.after(500, Input::Wakeup)), [2, 4]);
-    assert_eq!(bench.node.stats().failures, 1);
+    assert_eq!(messages(bench.after(500, Input::Wakeup)), []);
+    assert_eq!((bench.node.stats().failures, bench.node.stats().direct_deliveries), (1, 0));
 }
 
 #[test]
@@ -134,13 +133,11 @@ fn a_value_that_has_bypassed_one_dead_node_bypasses_the_next() {
 }
 
 #[test]
-fn a_value_that_came_by_gossip_bypasses_a_silent_neighbor_but_not_to_its_sender() {
+fn a_value_that_came_by_gossip_bypasses_a_silent_neighbor_even_toward_its_sender() {
     let mut bench = on_a_line(5);
     bench.receive_plainly(3, 5, Message::Gossip { payload: payload("7"), hops: 0, id: None });
     bench.receive_plainly(3, 6, Message::Sync { payloads: vec![payload("8")] });
-    // A push without hops comes from an origin, which bypasses no neighbor.
-    bench.receive_plainly(3, 7, push("9", None));
-    assert_eq!(receivers(bench.after(500, Input::Wakeup)), [2, 4, 2, 4, 2, 4]);
+    assert_eq!(receivers(bench.after(500, Input::Wakeup)), [2, 3, 4, 2, 3, 4]);
 }
 
 #[test]
@@ -354,7 +351,10 @@ fn a_plain_neighbor_gets_all_of_a_burst_however_long() {
 fn quiet_rounds(mut bench: Bench) -> (u64, usize) {
     bench.broadcast("7");
     let sent = messages(bench.run_for(Duration::from_secs(300)));
-    let syncs = sent.iter().filter(|(_, message)| matches!(message, Message::Sync { .. }));
+    // An empty sync is a probe.
+    let syncs = sent
+        .iter()
+        .filter(|(_, it)| matches!(it, Message::Sync { payloads } if !payloads.is_empty()));
     (bench.node.stats().rounds, syncs.count())
 }
 

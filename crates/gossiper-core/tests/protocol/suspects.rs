@@ -166,8 +166,8 @@ fn a_refused_frame_is_repeated_as_any_program_would_have_sent_its_values() {
     let mut node = Dialogue::new(Bench::new(0, 4, unpaced()));
     node.bench.give_links(&[(0, 1), (0, 2), (2, 3)]);
     (1..4).for_each(|peer| node.receive_message(peer, LATE_ANSWER));
-    node.give(Input::Unreachable(NodeId(2)));
     node.broadcast();
+    node.give(Input::Unreachable(NodeId(2)));
     node.receive(3, push(1));
 
     node.receive_plainly(1, REFUSAL);
@@ -176,7 +176,7 @@ fn a_refused_frame_is_repeated_as_any_program_would_have_sent_its_values() {
     // Node 3 isn't a neighbor, so this is a direct delivery.
     node.receive_plainly(3, REFUSAL);
     assert_eq!(without_names(&mut node), [(3, plain_push("0", Some(0)))]);
-    assert_eq!(node.awaited(), 3);
+    assert_eq!(node.awaited(), 3, "two forwards to node 1, and the second value's to node 2");
 }
 
 #[test]

@@ -113,37 +113,34 @@ impl Scene {
 const BRANCHES: [(u64, u64); 6] = [(0, 6), (0, 4), (0, 1), (1, 2), (1, 3), (4, 5)];
 
 #[test]
-fn a_node_serves_the_nodes_behind_a_suspect_unless_the_value_comes_from_there() {
+fn a_node_serves_the_nodes_behind_a_lost_neighbor_unless_the_value_comes_from_there() {
     let mut scene = Scene::new(0, 7, 0).given(&BRANCHES);
     assert_eq!(scene.relay(2, 2, SMALL), [1, 4, 6], "only node 2 suspects node 1");
-    scene.lose(1);
-    scene.lose(4);
-    assert_eq!(scene.publish(SMALL), [2, 3, 5, 6]);
-    assert_eq!(scene.relay(6, 6, SMALL), [2, 3, 5]);
-    assert_eq!(scene.relay(2, 2, SMALL), [5, 6], "node 2 serves node 3 itself");
-    scene.lose(3);
-    assert_eq!(scene.publish(SMALL), [2, 5, 6]);
+    assert_eq!(scene.lose(1), [0_u64; 0], "node 2 serves node 3 itself");
+    assert_eq!(scene.lose(4), [5]);
+    assert_eq!(scene.publish(SMALL), [1, 4, 6], "suspicion changes no route");
+    assert_eq!(scene.lose(1), [2, 3]);
 }
 
 #[test]
 fn a_member_that_a_given_tree_leaves_out_may_be_behind_any_suspect() {
     let mut scene = Scene::new(0, 7, 0).given(&BRANCHES);
-    scene.lose(1);
-    scene.lose(4);
     scene.give(Input::PeerUp(NodeId(7)));
-    assert_eq!(scene.relay(2, 2, SMALL), [3, 5, 6, 7]);
+    scene.relay(6, 6, SMALL);
+    assert_eq!(scene.lose(4), [1, 2, 3, 5, 7]);
     scene.give(Input::PeerDown(NodeId(7)));
-    assert_eq!(scene.relay(2, 2, SMALL), [5, 6]);
+    scene.relay(6, 6, SMALL);
+    assert_eq!(scene.lose(4), [5]);
 }
 
 #[test]
-fn on_a_given_tree_each_uplink_leads_to_the_first_node_while_it_answers() {
+fn on_a_given_tree_each_uplink_leads_to_the_first_node_whether_it_answers_or_not() {
     let line = [(3, 1), (1, 4), (4, 0), (0, 2)];
     for (me, uplink) in [(3, Some(1)), (1, Some(4)), (4, Some(0)), (0, None), (2, Some(0))] {
         let mut scene = Scene::new(me, 5, 0).given(&line);
         assert_eq!(scene.uplink(), uplink, "node {me}");
         uplink.into_iter().for_each(|uplink| drop(scene.lose(uplink)));
-        assert_eq!(scene.uplink(), None, "node {me}");
+        assert_eq!(scene.uplink(), uplink, "node {me}");
     }
 }
 

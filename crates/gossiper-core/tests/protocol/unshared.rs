@@ -170,7 +170,7 @@ fn the_wait_between_repeats_follows_the_settings_and_doubles_up_to_a_minute() {
 #[test]
 fn a_node_without_a_neighbor_left_repeats_after_one_time_out() {
     let mut bench = Bench::new(0, 2, Config::default());
-    bench.give_links(&[(0, 1)]);
+    bench.give(Input::Topology(gossiper_core::Topology::computed(NodeId(0))));
     bench.receive(1, Message::Ack { of: MessageId(99) });
     bench.after(1_000, Input::Unreachable(NodeId(1)));
     bench.broadcast("1");

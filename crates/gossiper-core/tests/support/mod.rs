@@ -50,6 +50,16 @@ pub(crate) struct Push {
     pub(crate) is_lost: bool,
 }
 
+/// A node has reported that a neighbor didn't acknowledge a value in time.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Warning {
+    pub(crate) node: usize,
+    pub(crate) silent: usize,
+    pub(crate) value: Vec<u8>,
+    /// The nodes that got the value directly.
+    pub(crate) receivers: Vec<usize>,
+}
+
 type Sent = (MessageId, Option<u32>, Message);
 
 /// Stands for a node in the lab's event loop. The cluster keeps the node, so tests can reach it.
@@ -82,9 +92,7 @@ pub(crate) struct Cluster {
     /// When each node delivered each value, once.
     pub(crate) delivered: Vec<BTreeMap<Vec<u8>, Instant>>,
     pub(crate) pushes: Vec<Push>,
-    /// Each value that a neighbor of a node didn't acknowledge in time: the node, and to how many
-    /// others it delivered the value directly.
-    pub(crate) undelivered: Vec<(usize, usize)>,
+    pub(crate) warnings: Vec<Warning>,
     /// The rumors that each node has stopped asking for, because a peer has forgotten them.
     pub(crate) missed: Vec<(usize, StreamDigest)>,
     pub(crate) messages: usize,
@@ -143,7 +151,7 @@ impl Cluster {
             now: Instant::START,
             delivered: vec![BTreeMap::new(); count],
             pushes: Vec::new(),
-            undelivered: Vec::new(),
+            warnings: Vec::new(),
             missed: Vec::new(),
             messages: 0,
             inputs: 0,
@@ -286,24 +294,27 @@ impl Cluster {
         node.handle(self.now, input, &mut self.outbox);
         self.inputs += 1;
         let mut outputs = std::mem::take(&mut self.outputs);
+        let mut receivers = self.outbox.take_receivers().into_iter().map(|to| to.0 as usize);
         outputs.extend(self.outbox.drain());
         self.guard.on_input(node, self.now, &outputs);
         for output in outputs.drain(..) {
             if let Some(recording) = &mut self.recording {
                 recording.push((self.now, place, output.clone()));
             }
-            self.carry_out(place, output);
+            self.carry_out(place, output, &mut receivers);
         }
         self.outputs = outputs;
         self.schedule_wakeup(place);
     }
 
-    fn carry_out(&mut self, place: usize, output: Output) {
+    fn carry_out(&mut self, place: usize, output: Output, receivers: impl Iterator<Item = usize>) {
         match output {
             Output::Missed { rumors } => self.missed.push((place, rumors)),
             Output::Deliver { place: at } => {
                 let node = self.node(place);
-                let value = match node.rumor_id(at).filter(|_| node.config().only_frames) {
+                let is_kept =
+                    node.config().only_frames && node.payload(at).is_none_or(<[u8]>::is_empty);
+                let value = match node.rumor_id(at).filter(|_| is_kept) {
                     Some(id) => name_of(id),
                     None => node.payload(at).expect("it is known").to_vec(),
                 };
@@ -321,7 +332,12 @@ impl Cluster {
                     self.send(place, to, (id, dialect, message));
                 }
             }
-            Output::Undelivered { direct, .. } => self.undelivered.push((place, direct)),
+            Output::Undelivered { neighbor, payload, direct } => self.warnings.push(Warning {
+                node: place,
+                silent: neighbor.0 as usize,
+                value: payload.bytes().to_vec(),
+                receivers: receivers.take(direct).collect(),
+            }),
         }
     }
 

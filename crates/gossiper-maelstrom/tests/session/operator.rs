@@ -106,7 +106,7 @@ fn the_log_says_where_a_value_goes_when_a_neighbor_is_silent() {
 }
 
 #[test]
-fn the_log_counts_the_nodes_that_get_a_value_later_in_a_frame() {
+fn the_log_also_names_the_nodes_that_get_a_value_later_in_a_frame() {
     let mut host = Host::among(5, Config { strategy: Strategy::Tree, ..Config::default() });
     host.ask(r#""type":"topology","topology":{"n1":["n2","n3"],"n2":["n4"],"n3":["n5"]}"#);
     host.give("n5", r#""type":"gossip_sync","messages":[],"gossiper":2"#);
@@ -114,9 +114,57 @@ fn the_log_counts_the_nodes_that_get_a_value_later_in_a_frame() {
     let log = log_of(|| host.wait(Duration::from_millis(600)));
     let expected = [
         "WARN n2 has not acknowledged 42 within 500 ms: sent directly to n4 behind it",
-        "WARN n3 has not acknowledged 42 within 500 ms: it goes to 1 others in its place",
+        "WARN n3 has not acknowledged 42 within 500 ms: sent directly to n5 behind it",
     ];
     assert_eq!(log, expected);
+}
+
+#[test]
+fn a_node_that_knows_only_its_own_neighbors_calls_no_node_behind_another() {
+    let mut host = Host::among(4, Config { strategy: Strategy::Tree, ..Config::default() });
+    host.ask(r#""type":"topology","topology":{"n1":["n2"]}"#);
+    host.ask(r#""type":"broadcast","message":42"#);
+    let expected = "WARN n2 has not acknowledged 42 within 500 ms: sent directly to n3, n4, \
+                    because the topology doesn't show which nodes depend on it";
+    assert_eq!(log_of(|| host.wait(Duration::from_millis(600))), [expected]);
+}
+
+#[test]
+fn the_log_says_when_a_topology_is_replaced_or_ignored() {
+    let (line, ring) = (r#""n1":["n2"],"n2":["n3"]"#, r#""n1":["n2"],"n2":["n3"],"n3":["n1"]"#);
+    for (strategy, links, says) in [
+        (Strategy::Hybrid, line, None),
+        (Strategy::Flood, ring, None),
+        (
+            Strategy::Hybrid,
+            ring,
+            Some(
+                "INFO the topology has cycles, so n1 computes a tree instead, with the neighbors [n2, n3]",
+            ),
+        ),
+        (
+            Strategy::Tree,
+            r#""N1":["N2"]"#,
+            Some("WARN n1 ignores the topology, because it doesn't name n1"),
+        ),
+        (
+            Strategy::Tree,
+            r#""n1":["N2"]"#,
+            Some("WARN the topology names nodes that node_ids doesn't list: N2"),
+        ),
+        (
+            Strategy::Gossip,
+            line,
+            Some(
+                "INFO n1 ignores the topology, because the strategy gossip pushes to random peers",
+            ),
+        ),
+    ] {
+        let mut host = Host::among(3, Config { strategy, ..Config::default() });
+        let log =
+            log_of(|| drop(host.ask(&format!(r#""type":"topology","topology":{{{links}}}"#))));
+        assert_eq!(log, Vec::from_iter(says), "{strategy:?} on {links}");
+    }
 }
 
 #[test]

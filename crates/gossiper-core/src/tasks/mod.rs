@@ -1,0 +1,3 @@
+//! The course's tasks.
+
+pub(crate) mod failure;
