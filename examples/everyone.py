@@ -17,7 +17,9 @@ TIMEOUT = 0.5  # seconds
 
 name = ""
 peers: list[str] = []
-values: list[Any] = []
+values: list[Any] = []  # in the order of arrival
+seen: set[str] = set()  # the same values as text, because a set can't hold lists or objects
+as_text = json.JSONEncoder(sort_keys=True).encode  # Equal values give equal texts.
 pending: dict[int, tuple[float, str, Any]] = {}  # by msg_id: deadline, peer, value
 msg_ids, lock = count(), threading.Lock()
 
@@ -62,7 +64,8 @@ for line in sys.stdin:
             reply(message, messages=values)
         elif body["type"] in ("broadcast", "tell"):
             reply(message)
-            if body["message"] not in values:
+            if as_text(body["message"]) not in seen:
+                seen.add(as_text(body["message"]))
                 values.append(body["message"])
             if body["type"] == "broadcast":
                 for peer in peers:

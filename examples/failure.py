@@ -14,8 +14,11 @@ TIMEOUT = 0.5  # seconds
 
 name = ""
 tree: dict[str, list[str]] = {}
-values: list[Any] = []
+values: list[Any] = []  # in the order of arrival
+seen: set[str] = set()  # the same values as text, because a set can't hold lists or objects
+as_text = json.JSONEncoder(sort_keys=True).encode  # Equal values give equal texts.
 pending: dict[int, tuple[float, str, Body]] = {}  # by msg_id: deadline, neighbor, forward
+bypassers: set[tuple[str, str]] = set()  # of each direct message: the value as text, the sender
 total: Counter[str] = Counter()
 reported: Counter[str] = Counter()  # the totals at the last check_acks
 msg_ids, lock = count(), threading.Lock()
@@ -40,10 +43,10 @@ def forward(value: Any, source: str, hops: int) -> None:
             send(neighbor, {**push, "msg_id": msg_id})
 
 
-def behind(node: str, seen: set[str]) -> list[str]:
-    children = [child for child in tree.get(node, []) if child not in seen]
-    seen.update(children)  # A topology can have cycles, such as the grid of `gossiper play`.
-    return children + [far for child in children for far in behind(child, seen)]
+def behind(node: str, visited: set[str]) -> list[str]:
+    children = [child for child in tree.get(node, []) if child not in visited]
+    visited.update(children)  # A topology can have cycles, such as the grid of `gossiper play`.
+    return children + [far for child in children for far in behind(child, visited)]
 
 
 def bypass_overdue() -> None:
@@ -52,7 +55,10 @@ def bypass_overdue() -> None:
             del pending[msg_id]
             print(f"{neighbor} didn't acknowledge {push['message']}", file=sys.stderr)
             total["failures"] += 1
-            for node in behind(neighbor, {name, neighbor}):
+            nodes = behind(neighbor, {name, neighbor})
+            if any((as_text(push["message"]), node) in bypassers for node in nodes):
+                continue  # That node has served its own side. A second bypass would flood it.
+            for node in nodes:
                 total["direct"] += 1
                 send(node, push)
 
@@ -79,7 +85,10 @@ for line in sys.stdin:
             reply(message, messages=values)
         elif body["type"] == "broadcast":
             reply(message, type="broadcast_ack" if src in tree else "broadcast_ok")
-            if body["message"] not in values:
+            if src in tree and src not in tree.get(name, []):
+                bypassers.add((as_text(body["message"]), src))
+            if as_text(body["message"]) not in seen:
+                seen.add(as_text(body["message"]))
                 values.append(body["message"])
                 forward(body["message"], src, body.get("hops", 0) + 1 if src in tree else 0)
         elif body["type"] in ("broadcast_ack", "broadcast_ok"):

@@ -15,7 +15,9 @@ if sys.argv[1:]:  # Try `gossiper compare fanout.py --arg 2,3,4`.
 
 name = ""
 peers: list[str] = []
-values: list[Any] = []
+values: list[Any] = []  # in the order of arrival
+seen: set[str] = set()  # the same values as text, because a set can't hold lists or objects
+as_text = json.JSONEncoder(sort_keys=True).encode  # Equal values give equal texts.
 stats: Counter[str] = Counter()
 msg_ids = count()  # The course's samples number the replies from 0.
 
@@ -40,7 +42,8 @@ def gossip(value: Any, source: str, hops: int) -> None:
 
 def learn(value: Any, source: str, hops: int) -> None:
     # Without this test, a value would circle forever.
-    if value not in values:
+    if as_text(value) not in seen:
+        seen.add(as_text(value))
         values.append(value)
         gossip(value, source, hops)
 

@@ -16,8 +16,9 @@ INTERVAL = 1.0  # seconds
 name = ""
 peers: list[str] = []
 neighbors: list[str] = []
-values: list[Any] = []
-arrivals: list[tuple[str, int]] = []  # for each of the values: its path, and its hops
+values: list[Any] = []  # in the order of arrival
+arrivals: dict[str, tuple[str, int]] = {}  # by the value as text: its path, and its hops
+as_text = json.JSONEncoder(sort_keys=True).encode  # Equal values give equal texts.
 lock = threading.Lock()
 msg_ids = count()  # The course's samples number the replies from 0.
 
@@ -34,9 +35,9 @@ def reply(request: Body, **fields: Any) -> None:
 
 
 def learn(value: Any, source: str, path: str, hops: int) -> None:
-    if value not in values:
+    if as_text(value) not in arrivals:
         values.append(value)
-        arrivals.append((path, hops))
+        arrivals[as_text(value)] = (path, hops)
         for neighbor in neighbors:
             if neighbor != source:
                 send(neighbor, {"type": "broadcast", "message": value, "hops": hops})
@@ -68,14 +69,15 @@ for line in sys.stdin:
             reply(message)
             learn(body["message"], src, "tree", body.get("hops", 0) + 1 if src in peers else 0)
         elif body["type"] == "gossip_sync":
-            reply(message, new_count=sum(value not in values for value in body["messages"]))
-            for value in body["messages"]:
+            new = [value for value in body["messages"] if as_text(value) not in arrivals]
+            reply(message, new_count=len(new))
+            for value in new:
                 learn(value, src, "gossip", hops=1)
-        elif body["type"] == "delivery_info" and body["value"] in values:
-            path, hops = arrivals[values.index(body["value"])]
+        elif body["type"] == "delivery_info" and as_text(body["value"]) in arrivals:
+            path, hops = arrivals[as_text(body["value"])]
             reply(message, value=body["value"], delivered_via=path, hops=hops)
         elif body["type"] == "delivery_info":
             reply(message, type="error", code=20, text="this node doesn't know the value")
         elif body["type"] == "hybrid_stats":
-            tree, total = sum(path == "tree" for path, _ in arrivals), len(arrivals)
+            tree, total = sum(path == "tree" for path, _ in arrivals.values()), len(arrivals)
             reply(message, tree_deliveries=tree, gossip_deliveries=total - tree, total=total)

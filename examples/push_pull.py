@@ -15,7 +15,9 @@ INTERVAL = float(sys.argv[1]) if len(sys.argv) > 1 else 1.0  # seconds
 
 name = ""
 peers: list[str] = []
-values: list[Any] = []
+values: list[Any] = []  # in the order of arrival
+seen: set[str] = set()  # the same values as text, because a set can't hold lists or objects
+as_text = json.JSONEncoder(sort_keys=True).encode  # Equal values give equal texts.
 lock = threading.Lock()
 msg_ids = count()  # The course's samples number the replies from 0.
 
@@ -37,7 +39,8 @@ def reply(request: Body, **fields: Any) -> None:
 def merge(offered: list[Any]) -> int:
     known = len(values)
     for value in offered:
-        if value not in values:
+        if as_text(value) not in seen:
+            seen.add(as_text(value))
             values.append(value)
     return len(values) - known
 
@@ -73,7 +76,8 @@ for line in sys.stdin:
             reply(message)
         elif body["type"] == "gossip_sync":
             reply(message, new_count=merge(body["messages"]))
-            missing = [value for value in values if value not in body["messages"]]
+            theirs = {as_text(value) for value in body["messages"]}
+            missing = [value for value in values if as_text(value) not in theirs]
             if missing and message["src"] in peers:
                 send(message["src"], {"type": "gossip_missing", "messages": missing})
         elif body["type"] == "gossip_missing":

@@ -20,7 +20,9 @@ INTERVAL = 1.0  # seconds between two calls of tick()
 name = ""
 peers: list[str] = []  # all other nodes
 topology: dict[str, list[str]] = {}  # the neighbors of every node
-values: list[Any] = []
+values: list[Any] = []  # in the order of arrival
+seen: set[str] = set()  # the same values as text, because a set can't hold lists or objects
+as_text = json.JSONEncoder(sort_keys=True).encode  # Equal values give equal texts.
 msg_ids = count()
 lock = threading.Lock()  # handle() and tick() never run at the same time
 
@@ -51,7 +53,8 @@ def handle(src: str, body: Body) -> None:
         reply(messages=values)
     elif body["type"] == "broadcast":
         reply()
-        if body["message"] not in values:
+        if as_text(body["message"]) not in seen:
+            seen.add(as_text(body["message"]))
             values.append(body["message"])
     elif "in_reply_to" not in body:
         reply(type="error", code=10, text=f"unknown type: {body['type']}")

@@ -27,7 +27,8 @@ for peer in random.sample(others, min(2, len(others))):
   rounds: solution({ tick: ROUND, requests: `
 elif body["type"] == "gossip_sync":
     known = len(values)
-    values.extend(it for it in body["messages"] if it not in values)
+    values.extend(it for it in body["messages"] if as_text(it) not in seen)
+    seen.update(map(as_text, body["messages"]))
     reply(new_count=len(values) - known)
 elif body["type"] == "gossip_round":
     reply(peers_contacted=min(2, len(peers)), messages_sent=len(values))
@@ -58,7 +59,8 @@ for peer in topology.get(name, []):
     if peer != src:
         send(peer, {"type": "broadcast", "message": body["message"], "hops": ways[-1][1] + 1})`, requests: `
 elif body["type"] == "gossip_sync":
-    values.extend(it for it in body["messages"] if it not in values)
+    values.extend(it for it in body["messages"] if as_text(it) not in seen)
+    seen.update(map(as_text, body["messages"]))
     ways.extend([("gossip", 1)] * (len(values) - len(ways)))
 elif body["type"] == "delivery_info" and body["value"] in values:
     via, hops = ways[values.index(body["value"])]

@@ -39,7 +39,7 @@ fn a_seed_gives_the_same_report_and_the_same_saved_failure() {
     let folder = Folder::new();
     let source = fs::read_to_string(root().join(FANOUT)).unwrap();
     // Two mistakes, so that later scenarios depend on what earlier ones have found.
-    let zero = ("if value not in values:", "if value and value not in values:");
+    let zero = ("if as_text(value) not", "if value and as_text(value) not");
     folder.write("main.py", &source.replace(BACK.0, BACK.1).replace(zero.0, zero.1));
     let [first, second] = [(); 2].map(|()| {
         let (code, text) = gossiper_in(&folder.0, &["check", "main.py", "--task", "fanout"], "");

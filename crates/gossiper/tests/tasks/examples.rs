@@ -30,7 +30,7 @@ fn replies(python: &str, example: &str, bodies: &[Value]) -> Vec<Value> {
 #[test]
 fn values_can_be_lists_and_objects_and_a_request_without_an_id_gets_no_reply() {
     let Some(python) = python() else { return };
-    let values = [json!([1, 2]), json!({"a": [3]}), json!("text")];
+    let values = [json!([1, 2]), json!({"a": [3]}), json!("1"), json!(1), json!(true)];
     let broadcast = |value| json!({"type": "broadcast", "message": value});
     let mut bodies: Vec<Value> = values.iter().chain(&values).map(broadcast).collect();
     bodies.push(json!({"type": "read", "msg_id": 1}));
@@ -69,6 +69,18 @@ fn play(example: &[&str], script: &str) -> String {
     let (code, text) = gossiper(&[&["play", "--virtual"], example].concat(), script);
     assert_eq!(code, Some(0), "{text}");
     text
+}
+
+#[test]
+fn the_orphans_in_the_failure_example_do_not_bypass_their_dead_parent_again() {
+    let Some(_) = python() else { return };
+    let script = "kill n2\nn1 broadcast 7\nsleep 3s\nn1 failure_stats\nn4 failure_stats\n";
+    let text = play(&["--topology", "tree2", "examples/failure.py"], script);
+    for counts in
+        ["n1: failure_stats_ok direct_deliveries=2", "n4: failure_stats_ok direct_deliveries=0"]
+    {
+        assert!(text.contains(&format!("{counts} total_failures=1")), "{text}");
+    }
 }
 
 #[test]

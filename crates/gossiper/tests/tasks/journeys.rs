@@ -34,7 +34,7 @@ fn report(task: &str, changes: Changes<'_>, flags: &[&str]) -> Option<String> {
 #[test]
 fn a_value_that_gossip_does_not_pass_on_shows_its_losses_its_receipts_and_the_faults() {
     let gossip = r#"send(peer, {"type": "gossip_sync", "messages": values})"#;
-    let only_tree = r#"(own := [v for v, (path, _) in zip(values, arrivals) if path == "tree"]) and send(peer, {"type": "gossip_sync", "messages": own})"#;
+    let only_tree = r#"(own := [v for v, (path, _) in zip(values, arrivals.values()) if path == "tree"]) and send(peer, {"type": "gossip_sync", "messages": own})"#;
     let says = [
         " is cut off.",
         "broadcast message=v1",

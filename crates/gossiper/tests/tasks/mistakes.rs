@@ -32,10 +32,7 @@ fn fanout() {
         &[
             (&[(push, &push[4..])], "sends it again"),
             (&[(push, "        hops or gossip(value, source, hops)")], "doesn't send on"),
-            (
-                &[("if value not in values:", "if value and value not in values:")],
-                "was sent 0 in a",
-            ),
+            (&[("if as_text(value) not", "if value and as_text(value) not")], "was sent 0 in a"),
             (&[(draw, "candidates[:K]")], "never chose"),
             (&[(draw, "random.choices(candidates, k=K) if candidates else []")], "more than once"),
             (&[(" if peer != source]", "]")], "where it came from"),
@@ -142,7 +139,7 @@ fn failure() {
 fn hybrid() {
     let fast = ("INTERVAL = 1.0", "INTERVAL = 0.3");
     // In every round, the origin of the first value forwards it again.
-    let resend = r#"            for value, (_, hops) in zip(values[:1], arrivals):
+    let resend = r#"            for value, (_, hops) in zip(values[:1], arrivals.values()):
                 for neighbor in neighbors if hops == 0 else []:
                     send(neighbor, {"type": "broadcast", "message": value, "hops": hops})
             for peer in random"#;
@@ -270,7 +267,7 @@ fn a_failure_hides_no_other_rule() {
     let Some(python) = python() else { return };
     let changes = [
         (" if peer != source]", "]"),
-        ("if value not in values:", "if value and value not in values:"),
+        ("if as_text(value) not", "if value and as_text(value) not"),
     ];
     let (code, text) =
         check(&python, "examples/fanout.py", &changes, &["--task", "fanout", "--no-shrink"]);

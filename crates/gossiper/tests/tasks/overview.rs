@@ -16,7 +16,8 @@ fn a_crash_or_endless_messages_among_three_nodes_fail() {
     let answered_ack = format!("{ack}; reply(message, type='broadcast_ack')");
     let every_copy = [
         (
-            r#"if body["message"] not in values:
+            r#"if as_text(body["message"]) not in seen:
+                seen.add(as_text(body["message"]))
                 values.append(body["message"])"#,
             r#"if True:
                 values[:] = {*values, body["message"]}"#,

@@ -51,8 +51,8 @@ fn a_mistake_shows_although_no_message_announces_it() {
     let [forgets, hangs, counts] =
         ["values.clear()", "lock.acquire()", r#"total["failures"] += 1"#].map(at_rest);
     let last = (
-        r#"            if body["message"] not in"#,
-        "            last = time.monotonic()\n            if body[\"message\"] not in",
+        r#"            if as_text(body["message"]) not in"#,
+        "            last = time.monotonic()\n            if as_text(body[\"message\"]) not in",
     );
     // A leaf sends no push, and its totals stay right.
     let counts_received = (

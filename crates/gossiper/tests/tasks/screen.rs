@@ -67,7 +67,7 @@ fn the_last_screen_has_the_rule_the_mistake_and_the_headline() {
 fn other_failures_get_one_line_unless_a_flag_asks_for_all() {
     let Some(python) = python() else { return };
     let node = example("fanout").replace(" if peer != source]", "]");
-    let node = node.replace("if value not in", "if value and value not in");
+    let node = node.replace("if as_text(value) not", "if value and as_text(value) not");
     let check = |flags: &[&str], has_color| {
         on_terminal(
             &python,

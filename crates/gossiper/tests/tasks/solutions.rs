@@ -61,8 +61,7 @@ fn every_choice_that_a_task_leaves_passes() {
             for msg_id, (_, neighbor, push) in pending.items():
                 send(neighbor, {**push, "msg_id": msg_id})
             bypass_overdue()"#;
-    let to_everyone =
-        ("in behind(neighbor, {name, neighbor}):", "in set(tree) - {name, neighbor}:");
+    let to_everyone = ("= behind(neighbor, {name, neighbor})", "= set(tree) - {name, neighbor}");
     let variants: [(&str, Changes<'_>); 19] = [
         // A peer gets `broadcast_ok` and `broadcast_ack`, and awaits only the second.
         (

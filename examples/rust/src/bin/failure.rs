@@ -6,8 +6,11 @@
 //!
 //! Silence doesn't prove a crash, because n2 may only be slow. Then n3 and n4 get the value twice,
 //! which does no harm. The gap that remains is n2: no node sends it the value again. Task 4 does.
+//!
+//! n3 forwards the value to n2, too, and gets no acknowledgement either. But n3 doesn't bypass n2:
+//! the direct message has come from that side, so n1 has the value, and has served its own side.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use gossip::{MessageId, Network, Node, Sender, Value, Values};
@@ -71,6 +74,8 @@ struct Failure {
     /// Each forward has its own entry. If there were one per neighbor, the acknowledgement of a
     /// later value would hide the loss of an earlier one.
     pending: BTreeMap<MessageId, Forward>,
+    /// The value and the sender of each direct message that this node has received.
+    bypassers: HashSet<(Value, String)>,
     total: Counts,
     /// The total at the last `check_acks`.
     reported: Counts,
@@ -88,6 +93,9 @@ impl Node for Failure {
             Message::Broadcast { message: value, hops } if net.is_peer(from) => {
                 // Even a known value is acknowledged, or the peer would take this node for dead.
                 net.reply(from, Reply::BroadcastAck);
+                if !self.neighbors_of(&net.name).contains(&from.name) {
+                    self.bypassers.insert((value.clone(), from.name.clone()));
+                }
                 self.learn(net, &value, &from.name, hops.saturating_add(1));
             }
             Message::Broadcast { message: value, .. } => {
@@ -151,7 +159,12 @@ impl Failure {
             eprintln!("{neighbor} didn't acknowledge {value}");
             self.total.timeouts += 1;
             // The neighbor's children would not be enough, because they may be dead as well.
-            for node in self.behind(&neighbor, &net.name) {
+            let nodes = self.behind(&neighbor, &net.name);
+            if nodes.iter().any(|node| self.bypassers.contains(&(value.clone(), node.clone()))) {
+                // That node has served its own side. A second bypass would flood it.
+                continue;
+            }
+            for node in nodes {
                 net.send(&node, Message::Broadcast { message: value.clone(), hops });
                 self.total.direct_messages += 1;
             }
