@@ -8,6 +8,7 @@ use gossiper_lab::compare::{Design, LOAD, Setting};
 use gossiper_lab::network::Latency;
 use gossiper_lab::topology::Topology;
 
+use super::contender::STRATEGIES;
 use crate::exit;
 use crate::flags::{ClockArgs, NodeNames, seconds, seconds_or_zero};
 
@@ -33,6 +34,7 @@ const RESULTS: &str = "Results";
 /// a chart. If nothing varies, it runs once without faults, and once with a
 /// partition of 3 s.
 ///
+///   gossiper compare
 ///   gossiper compare tree.py rounds.py hybrid.py
 ///   gossiper compare tree.py hybrid.py --loss 0,10%,30%
 ///   gossiper compare fanout.py rounds.py --nodes 5,10,25
@@ -42,8 +44,15 @@ const RESULTS: &str = "Results";
 #[command(verbatim_doc_comment, allow_negative_numbers = true, after_long_help = exit::CODES)]
 pub(crate) struct CompareArgs {
     /// The node programs: files, or commands in quotes such as "python3 node.py 0.5"
-    #[arg(value_name = "PROGRAM", required = true)]
+    ///
+    /// Without a program, gossiper's own node runs with each of the strategies tree, gossip, and
+    /// hybrid. Such a word also stands for that node beside your programs.
+    #[arg(value_name = "PROGRAM")]
     pub(super) programs: Vec<String>,
+
+    /// Add gossiper's own node, once with each of these strategies
+    #[arg(long, value_name = "STRATEGY", value_delimiter = ',', value_parser = STRATEGIES, help_heading = VARY)]
+    pub(super) strategy: Vec<String>,
 
     /// The number of nodes, n1 to nN, from 2 to 500; or n0..n4 for Maelstrom's names
     #[arg(long, value_name = "N", default_value = "10", value_delimiter = ',', value_parser = nodes, help_heading = VARY)]

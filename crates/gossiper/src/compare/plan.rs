@@ -43,7 +43,7 @@ impl<'a> Plan<'a> {
     pub(super) fn new(args: &'a CompareArgs) -> Result<Self, Failure> {
         let design = args.design().map_err(bad)?;
         let settings = args.settings().map_err(bad)?;
-        let contenders = contender::all(&args.programs, &args.arg).map_err(bad)?;
+        let contenders = contender::all(&args.programs, &args.strategy, &args.arg).map_err(bad)?;
         let runs = (settings.len() * contenders.len()) as u64 * args.seeds;
         if runs > RUNS_MAX {
             return Err(bad(format!(

@@ -121,12 +121,12 @@ fn empty_replies(row: &Row) -> Option<f64> {
 fn cells(row: &Row, &Comparison { seeds, values, .. }: &Comparison, is_piped: bool) -> [String; 8] {
     let endless = if row.still_sending { "beyond the run" } else { "never" };
     let cell = |spread, unit: &str, show: &dyn Fn(f64) -> String| cell(spread, unit, endless, show);
-    let count = |count: f64| format!("{count:.*}", usize::from(count < 9.95));
+    let count = |count: f64| rounded(count, usize::from(count < 9.95));
     // Only everything is 100 %.
     let percent =
-        |share: f64| format!("{:.0}", if share < 1.0 { (share * 100.0).min(99.0) } else { 100.0 });
-    let tenths = |figure: f64| format!("{figure:.1}");
-    let seconds = |ms: f64| format!("{:.*}", if ms < 995.0 { 2 } else { 1 }, ms / 1000.0);
+        |share: f64| rounded(if share < 1.0 { (share * 100.0).min(99.0) } else { 100.0 }, 0);
+    let tenths = |figure: f64| rounded(figure, 1);
+    let seconds = |ms: f64| rounded(ms / 1000.0, if ms < 995.0 { 2 } else { 1 });
     let median =
         |spread: Option<Spread>| spread.map(|it| Spread { min: it.median, max: it.median, ..it });
     [
@@ -147,12 +147,18 @@ fn cells(row: &Row, &Comparison { seeds, values, .. }: &Comparison, is_piped: bo
     ]
 }
 
+/// Rounds a half up, as the page does. `format!` alone would show 0.25 as 0.2.
+fn rounded(figure: f64, digits: usize) -> String {
+    let scale = 10_f64.powi(digits as i32);
+    format!("{:.digits$}", (figure * scale).round() / scale)
+}
+
 /// The rounds with their interval, such as "4.2 × 0.5 s".
 fn rounds(row: &Row) -> String {
     let Some((rounds, interval)) = row.rounds.zip(row.round_ms) else { return "–".to_owned() };
     let seconds = (interval.median / 10.0).round() / 100.0;
     match rounds.median.is_finite() {
-        true => format!("{:.1} × {seconds} s", rounds.median),
+        true => format!("{} × {seconds} s", rounded(rounds.median, 1)),
         false => format!("every {seconds} s"),
     }
 }
@@ -185,6 +191,11 @@ mod tests {
         assert_eq!(shown(1.0, 2.0, 3.0), "2.0 s (1.0–3.0)");
         assert_eq!(shown(1.99, 2.0, 2.01), "2.0 s");
         assert_eq!(shown(1.0, f64::INFINITY, f64::INFINITY), "never (1.0–never)");
+    }
+
+    #[test]
+    fn a_half_is_rounded_up() {
+        assert_eq!([rounded(0.15, 1), rounded(0.25, 1), rounded(22.5, 0)], ["0.2", "0.3", "23"]);
     }
 
     fn always(figure: f64) -> Option<Spread> {
