@@ -1,15 +1,37 @@
-//! Which nodes get a value from this one along a tree, and which nodes get it in place of a suspect.
+//! Which nodes get a value from this one along a computed tree, and which nodes get it in place of a suspect.
 
 use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
 use crate::NodeId;
+use crate::link::PLAIN_MAX;
 use crate::node::Node;
 use crate::overlay::Place;
+use crate::peers::Speaks;
 use crate::store::ValueIx;
 
 impl Node {
+    /// Pushes a new value to its next hops, but not back to the peer that it came from.
+    pub(crate) fn spread_on_computed_tree(&mut self, value: ValueIx, from: Option<NodeId>) {
+        for to in self.next_hops(value, from) {
+            if Some(to) == from {
+                continue;
+            }
+            let may_speak_frames = match self.speaks(to) {
+                Speaks::Frames => true,
+                Speaks::Unknown => self.link(to).plain.len() >= PLAIN_MAX,
+                Speaks::Plain => false,
+            };
+            if may_speak_frames {
+                self.link(to).owe(value);
+            } else {
+                let (id, now) = (self.push_plainly(to, value, from.is_some()), self.now);
+                self.link(to).plain.on_sent(id, now, value);
+            }
+        }
+    }
+
     /// Returns the nodes that get a value from this one. The list may include the sender.
     pub(crate) fn next_hops(&self, value: ValueIx, from: Option<NodeId>) -> SmallVec<NodeId, 8> {
         let mut hops = match self.own_tree(value) {

@@ -132,6 +132,7 @@
 
 extern crate alloc;
 
+mod compare;
 mod config;
 mod digest;
 mod hops;
@@ -150,7 +151,6 @@ mod payload;
 mod peers;
 mod receive;
 mod rng;
-mod rounds;
 mod schedule;
 mod spread;
 mod stats;

@@ -1,4 +1,7 @@
 //! The node: it handles inputs, produces outputs, and says when to wake it.
+//!
+//! Several files implement the protocol as methods of [`Node`]. Begin with the four in `tasks/`. Then `receive.rs` handles
+//! frames, `tend.rs` maintains the links to the neighbors, and `compare.rs` compares with other nodes.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -36,10 +39,6 @@ pub(crate) const BACKLOG_MAX: usize = 1 << 20;
 /// The host calls [`handle`](Self::handle) for everything that happens, and carries out the
 /// outputs. At the time that [`next_wakeup`](Self::next_wakeup) returns, it calls `handle` with
 /// [`Input::Wakeup`].
-///
-/// Several files implement the protocol as methods of this type. Begin with these four:
-/// `receive.rs` handles messages, `spread.rs` decides where a new value goes, `tend.rs` maintains
-/// the links to the neighbors, and `rounds.rs` compares with other nodes.
 #[derive(Debug)]
 pub struct Node {
     pub(crate) me: NodeId,

@@ -1,16 +1,4 @@
-//! Handles messages from peers, and records how each value has arrived.
-//!
-//! The steps of the course's fourth task, **hybrid**, stand here:
-//!
-//! 1. [`Node::on_push`] takes a value from the tree, and adds one to its hops. [`Node::learn_own`] takes a client's
-//!    value, with 0 hops. `spread.rs` then forwards a new value along the tree.
-//! 2. [`Node::take_in`] takes the values of a gossip round, which `rounds.rs` runs on a timer. Between gossiper's own
-//!    nodes, [`Node::on_frame`] takes both kinds.
-//! 3. [`Node::insert`] records the delivery path: it stores a value with the [`Delivery`] of its first copy, that is,
-//!    the way and the hops, which `delivery_info` reports. It also counts the deliveries by tree and by gossip for `hybrid_stats`.
-//!
-//! [`Node::on_received`] passes each message of a peer to its step. A client sends `delivery_info` and `hybrid_stats`, and
-//! `requests.rs` in `gossiper-maelstrom` answers those.
+//! Passes each message of a peer to its step in `tasks/`, takes frames apart, and names the values that arrive.
 
 use alloc::vec::Vec;
 
@@ -19,13 +7,11 @@ use crate::node::Node;
 use crate::overlay::Overlay;
 use crate::peers::Speaks;
 use crate::store::{Delivery, ValueIx, Via};
+use crate::tasks::rounds::SYNCED;
 use crate::{Frame, Message, MessageId, NodeId, Output, Payload, Rumor, RumorId, Strategy};
 
 /// Up to this many new values are always pushed on. They fit into one frame.
 const BATCH: usize = 64;
-
-/// Payloads that arrive in a list without hops count as gossip over one hop.
-const SYNCED: Delivery = Delivery { via: Via::Gossip, hops: 1 };
 
 /// The result of trying to keep a payload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,7 +23,7 @@ pub(crate) enum Learned {
 }
 
 impl Learned {
-    fn if_new(self) -> Option<ValueIx> {
+    pub(crate) fn if_new(self) -> Option<ValueIx> {
         match self {
             Self::New(value) => Some(value),
             Self::Known(_) | Self::Refused => None,
@@ -46,44 +32,35 @@ impl Learned {
 }
 
 impl Node {
-    /// Handles an eager push along the tree, or a direct delivery.
-    fn on_push(
+    pub(crate) fn on_received(
         &mut self,
         from: NodeId,
         id: Option<MessageId>,
-        payload: &Payload,
-        hops: Option<u32>,
-        name: Option<RumorId>,
+        dialect: Option<u32>,
+        message: Message,
     ) {
-        let delivery = Delivery { via: Via::Tree, hops: hops.unwrap_or(0).saturating_add(1) };
-        let learned = self.learn(from, payload, name, delivery);
-        // A node must not acknowledge what it can't keep.
-        if let Some(of) = id.filter(|_| learned != Learned::Refused) {
-            self.send(from, Message::Ack { of }, false);
+        if from != NodeId::GUEST {
+            self.on_heard(from, dialect);
         }
-        if let Learned::New(value) = learned {
-            self.push_later(value, Some(from));
+        if let Message::Broadcast { id: Some(name), .. } | Message::Gossip { id: Some(name), .. } =
+            &message
+        {
+            self.on_offered((name.origin, name.incarnation));
         }
-    }
-
-    /// Keeps a payload from the node's own application. Returns it if it is new.
-    pub(crate) fn learn_own(&mut self, payload: &Payload) -> Option<ValueIx> {
-        let delivery = Delivery { via: Via::Tree, hops: 0 };
-        let value = self.insert(payload, delivery).if_new()?;
-        self.name_as_own(value);
-        Some(value)
-    }
-
-    /// Keeps payloads that arrived without names or hops. Returns how many were new.
-    fn take_in(&mut self, from: NodeId, payloads: Vec<Payload>) -> u64 {
-        let learned = payloads.iter().map(|payload| self.learn(from, payload, None, SYNCED));
-        let new: Vec<ValueIx> = learned.filter_map(Learned::if_new).collect();
-        if self.overlay.is_computed() {
-            self.pass_on(from, &new, false);
-        } else {
-            new.iter().for_each(|&value| self.push_later(value, Some(from)));
+        match message {
+            Message::Broadcast { payload, hops, id: name } => {
+                self.on_push(from, id, &payload, hops, name);
+            }
+            Message::Ack { of } => self.on_plain_answer(from, of, false),
+            Message::SyncOk { of, .. } => self.on_plain_answer(from, of, true),
+            Message::Gossip { payload, hops, id } => self.on_gossip(from, &payload, hops, id),
+            Message::Sync { payloads } => self.on_sync(from, id, payloads),
+            Message::Frame(frame) => self.on_frame(from, *frame),
+            Message::NotSupported { .. } => {
+                self.stats.not_supported += 1;
+                self.on_refused(from);
+            }
         }
-        new.len() as u64
     }
 
     fn on_frame(&mut self, from: NodeId, frame: Frame) {
@@ -127,77 +104,6 @@ impl Node {
         self.compare(from, &frame, has_news);
     }
 
-    /// Keeps a payload and delivers it, if it is new.
-    pub(crate) fn insert(&mut self, payload: &Payload, delivery: Delivery) -> Learned {
-        if self.refusal(payload).is_some() {
-            // The node can be full and still know this payload.
-            if let Some(known) = self.store.find(payload.key()) {
-                return Learned::Known(known);
-            }
-            self.stats.payloads_refused += 1;
-            return Learned::Refused;
-        }
-        if payload.place().is_some() {
-            self.speak_only_frames();
-        }
-        let (value, is_new) = self.store.insert(payload, delivery);
-        if !is_new {
-            return Learned::Known(value);
-        }
-        match delivery.via {
-            Via::Tree => self.stats.tree_deliveries += 1,
-            Via::Gossip => self.stats.gossip_deliveries += 1,
-        }
-        self.stats.last_learning_round = self.stats.rounds;
-        self.learned_at = self.now;
-        self.outbox.push(Output::Deliver { place: value.0 as usize });
-        Learned::New(value)
-    }
-
-    pub(crate) fn on_received(
-        &mut self,
-        from: NodeId,
-        id: Option<MessageId>,
-        dialect: Option<u32>,
-        message: Message,
-    ) {
-        if from != NodeId::GUEST {
-            self.on_heard(from, dialect);
-        }
-        if let Message::Broadcast { id: Some(name), .. } | Message::Gossip { id: Some(name), .. } =
-            &message
-        {
-            self.on_offered((name.origin, name.incarnation));
-        }
-        match message {
-            Message::Broadcast { payload, hops, id: name } => {
-                self.on_push(from, id, &payload, hops, name);
-            }
-            Message::Ack { of } => self.on_plain_answer(from, of, false),
-            Message::SyncOk { of, .. } => self.on_plain_answer(from, of, true),
-            Message::Gossip { payload, hops, id } => {
-                let delivery = Delivery { via: Via::Gossip, hops: hops.saturating_add(1) };
-                if let Learned::New(value) = self.learn(from, &payload, id, delivery) {
-                    self.push_later(value, Some(from));
-                }
-            }
-            Message::Sync { payloads } => {
-                let new_count = self.take_in(from, payloads);
-                if let Some(of) = id {
-                    self.send(from, Message::SyncOk { of, new_count }, false);
-                }
-                if self.speaks_frames(from) {
-                    self.ask_for_difference(from);
-                }
-            }
-            Message::Frame(frame) => self.on_frame(from, *frame),
-            Message::NotSupported { .. } => {
-                self.stats.not_supported += 1;
-                self.on_refused(from);
-            }
-        }
-    }
-
     /// Keeps the payloads of an [`Input::Merge`](crate::Input::Merge). Unlike a peer's message, that input is
     /// never duplicated on the way. So a kept payload is a new rumor, and this node names it.
     pub(crate) fn on_merge(&mut self, from: NodeId, mut payloads: Vec<Payload>) {
@@ -213,7 +119,7 @@ impl Node {
     /// Pushes new values on. If these are a part of a long history, or most of what the node holds, it
     /// has only caught up with the others. Then the neighbors get a digest instead. Without a tree,
     /// each push takes a message of its own, so many values are left to the rounds.
-    fn pass_on(&mut self, from: NodeId, new: &[ValueIx], is_history: bool) {
+    pub(crate) fn pass_on(&mut self, from: NodeId, new: &[ValueIx], is_history: bool) {
         let is_random = matches!(self.overlay, Overlay::Random);
         let are_many = new.len() > BATCH && (is_random || new.len() * 2 > self.store.len());
         if are_many || is_history && !new.is_empty() {

@@ -10,7 +10,7 @@ use crate::node::Node;
 use crate::overlay::{Attachment, Place, View};
 use crate::peers::Speaks;
 use crate::store::ValueIx;
-use crate::{Frame, Instant, Message, MessageId, NodeId, Rumor, Strategy};
+use crate::{Frame, Instant, Message, NodeId, Rumor, Strategy};
 
 /// After a pause, this many batches of values leave at once. The course expects four.
 const BURST: u32 = 4;
@@ -21,26 +21,19 @@ const BURST: u32 = 4;
 const FIRST_DIGEST: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// A peer has answered a plain message: a sync if `is_sync`, or else a push.
-    pub(crate) fn on_plain_answer(&mut self, from: NodeId, of: MessageId, is_sync: bool) {
-        self.unshared.on_answer(of);
+    /// A peer has answered a plain message, so it may no longer be a suspect.
+    pub(crate) fn end_suspicion(&mut self, from: NodeId, is_sync: bool) {
         // On a given tree, pushes announce no frames at first. So the probes go on until an answer shows whether the suspect
         // can get a digest.
         let ends_probes = is_sync || self.speaks_frames(from) || !self.overlay.is_given();
         let is_direct = self.overlay.is_direct(from);
         let Some(link) = self.links.get_mut(&from) else { return };
-        let acked = link.plain.on_ack(of);
         if !ends_probes {
             link.repeat_missed();
         } else if link.on_answer() && !is_direct {
             // Only now can it get a digest.
             link.show_at_once();
             self.refresh_place();
-        }
-        if let Some((sent, value)) = acked {
-            self.usual_rtt = Some(Rtt::with(self.usual_rtt, self.now - sent));
-            self.note_holder(value, from);
-            self.unshared.on_held(value);
         }
     }
 

@@ -1,7 +1,7 @@
 //! The course's third task, **failure**: forward along a given tree, and bypass a neighbor that doesn't acknowledge.
 //!
 //! 1. [`Node::spread_on_given_tree`] forwards a new value to the neighbors, and each neighbor's link remembers the forward.
-//! 2. `on_push` in `receive.rs` acknowledges the forward, and [`Node::on_plain_answer`] takes it off the link.
+//! 2. [`Node::on_push`] acknowledges the forward, and [`Node::on_plain_answer`] takes it off the link.
 //! 3. After 500 ms without an acknowledgement, [`Node::on_timeout`] finds the forward.
 //! 4. [`Node::bypass`] sends the value directly to the nodes behind the silent neighbor, and counts that.
 //! 5. Those nodes forward the value as usual, also to the silent neighbor, which may be alive. But
@@ -16,11 +16,12 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::link::{Rates, Surroundings};
+use crate::link::{Rates, Rtt, Surroundings};
 use crate::node::Node;
 use crate::overlay::{Overlay, TreeKind};
-use crate::store::ValueIx;
-use crate::{NodeId, Output};
+use crate::receive::Learned;
+use crate::store::{Delivery, ValueIx, Via};
+use crate::{Message, MessageId, NodeId, Output, Payload, RumorId};
 
 impl Node {
     /// Forwards a new value to all neighbors but the one that it came from.
@@ -40,6 +41,38 @@ impl Node {
         }
         let (id, now) = (self.push_plainly(to, value, has_traveled), self.now);
         self.link(to).plain.on_sent(id, now, value);
+    }
+
+    /// Handles an eager push along the tree, or a direct delivery.
+    pub(crate) fn on_push(
+        &mut self,
+        from: NodeId,
+        id: Option<MessageId>,
+        payload: &Payload,
+        hops: Option<u32>,
+        name: Option<RumorId>,
+    ) {
+        let delivery = Delivery { via: Via::Tree, hops: hops.unwrap_or(0).saturating_add(1) };
+        let learned = self.learn(from, payload, name, delivery);
+        // A node must not acknowledge what it can't keep.
+        if let Some(of) = id.filter(|_| learned != Learned::Refused) {
+            self.send(from, Message::Ack { of }, false);
+        }
+        if let Learned::New(value) = learned {
+            self.push_later(value, Some(from));
+        }
+    }
+
+    /// A peer has answered a plain message: a sync if `is_sync`, or else a push.
+    pub(crate) fn on_plain_answer(&mut self, from: NodeId, of: MessageId, is_sync: bool) {
+        self.unshared.on_answer(of);
+        let acked = self.links.get_mut(&from).and_then(|link| link.plain.on_ack(of));
+        self.end_suspicion(from, is_sync);
+        if let Some((sent, value)) = acked {
+            self.usual_rtt = Some(Rtt::with(self.usual_rtt, self.now - sent));
+            self.note_holder(value, from);
+            self.unshared.on_held(value);
+        }
     }
 
     /// A peer hasn't acknowledged something in time. The node bypasses it for each value whose time is up.

@@ -1,16 +1,4 @@
-//! Gossip rounds, and how two nodes compare what they hold.
-//!
-//! The steps of the course's second task, **rounds**, stand here:
-//!
-//! 1. [`Node::on_round_timer`] starts a round in each interval, and a client's `gossip_round` starts one at once. A node
-//!    that also has a tree skips most rounds while that tree works.
-//! 2. [`Node::begin_round`] runs the round: it draws K random peers, and [`Node::sync`] sends a peer all values.
-//! 3. The peer stores the values and counts the new ones, in `take_in` of `receive.rs`.
-//!
-//! Nodes send each other `gossip_sync` and `gossip_sync_ok`. A client sends `gossip_round` and `convergence`, and
-//! `requests.rs` in `gossiper-maelstrom` answers those.
-//!
-//! Two of gossiper's own nodes save that list, and [compare](Node::compare) their values instead:
+//! Anti-entropy between gossiper's own nodes. In a round, they don't send all values, but [compare](Node::compare) them:
 //!
 //! 1. One node sends its [`Summary`]. If the other has the same, it stays silent.
 //! 2. Otherwise, the other sends an exact digest.
@@ -23,17 +11,12 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use crate::node::Node;
 use crate::overlay::Attachment;
 use crate::peers::Speaks;
-use crate::schedule::Trust;
 use crate::streams::RANGES_MAX;
-use crate::{Frame, Instant, Message, NodeId, Strategy, StreamDigest, Summary};
-
-/// How many bytes of payload fit into a plain sync. The next one to the same peer continues.
-const SYNC_BYTES_MAX: usize = 1 << 20;
+use crate::{Frame, Message, NodeId, StreamDigest, Summary};
 
 /// With zones, one partner in this many is drawn from the whole cluster, and the others from the own
 /// zone. While new values keep coming, a far node lacks mostly what is on its way to it.
@@ -41,86 +24,26 @@ const ANY_ZONE_IN_DOUBT: usize = 2;
 const ANY_ZONE_UNDER_LOAD: usize = 16;
 
 impl Node {
-    /// Starts a round if one is due. Rounds that the node missed, for example because its process
-    /// was paused, are left out. Only a node with a tree skips rounds.
-    pub(crate) fn on_round_timer(&mut self) {
-        if self.next_round().is_none_or(|at| at > self.now) {
-            return;
-        }
-        self.schedule.on_round(self.now, self.store.len());
-        if !self.overlay.is_tree() {
-            return self.begin_round(true);
-        }
-        let (trust, quiet) = (self.trust(), self.now - self.learned_at);
-        let one_in = trust.one_round_in(quiet, self.round_interval(), self.members.peer_count());
-        let is_skipped = self.rng.below(one_in as usize) != 0;
-        if is_skipped {
-            return;
-        }
-        if matches!(trust, Trust::Troubled | Trust::Unconfirmed) {
-            return self.begin_round(true);
-        }
-        // All neighbors answer and agree, so a full round would find nothing. An occasional one
-        // with a single peer finds out if a neighbor is wrong.
-        self.stats.rounds += 1;
-        self.draw_partners(1).into_iter().for_each(|peer| self.ask(peer));
-    }
-
-    /// Draws `fanout` peers and brings them up to date. The node compares with those that
-    /// understand frames, and sends the others everything.
-    pub(crate) fn begin_round(&mut self, is_timed: bool) {
-        self.stats.rounds += 1;
-        if self.store.is_empty() {
-            // The node has nothing to send, but in a timed round it can ask a peer. If it has an
-            // uplink, that link already asks.
-            let has_uplink = self.overlay.attachment() == Attachment::ByParent
-                && self.links.values().any(|link| link.compares);
-            let asked = self.draw_partners(usize::from(is_timed && !has_uplink));
-            asked.into_iter().for_each(|peer| self.ask(peer));
-            return;
-        }
-        let drawn = self.draw_partners(self.config.fanout);
-        let is_computed = self.overlay.is_computed();
-        for to in drawn {
-            match self.speaks(to) {
-                Speaks::Frames => self.ask_for_difference(to),
-                Speaks::Unknown if is_computed && is_timed => self.ask(to),
-                Speaks::Unknown | Speaks::Plain => self.sync(to, is_timed),
-            }
+    /// Whether a round compares with a peer, instead of sending it all values.
+    pub(crate) fn may_compare(&self, peer: NodeId, is_timed: bool) -> bool {
+        match self.speaks(peer) {
+            Speaks::Frames => true,
+            Speaks::Unknown => is_timed && self.overlay.is_computed(),
+            Speaks::Plain => false,
         }
     }
 
-    /// Sends all values in a plain message, or the next part of them.
-    fn sync(&mut self, to: NodeId, is_timed: bool) {
-        let start = *self.peers.synced(to) as usize;
-        let (mut payloads, mut bytes) = (Vec::new(), 0);
-        for value in self.store.values_from(start) {
-            bytes += self.store.size(value);
-            if bytes > SYNC_BYTES_MAX && !payloads.is_empty() {
-                break;
-            }
-            payloads.push(self.store.payload(value));
-        }
-        let end = start + payloads.len();
-        let is_computed = self.overlay.is_computed();
-        let announces = is_timed && self.peers.announces_on_sync(to, is_computed);
-        if self.send(to, Message::Sync { payloads }, announces).is_some() {
-            *self.peers.synced(to) = if end == self.store.len() { 0 } else { end as u32 };
-        }
-    }
-
-    /// When the next timed round is due.
-    pub(crate) fn next_round(&self) -> Option<Instant> {
-        let has_rounds = matches!(self.config.strategy, Strategy::Gossip | Strategy::Hybrid);
-        has_rounds.then(|| self.schedule.next_round(self.round_interval()))
-    }
-
-    fn round_interval(&self) -> Duration {
-        self.config.gossip_interval.max(Duration::from_millis(1))
+    /// A node without values has nothing to send, but in a timed round it can ask a peer. If it has an uplink, that link
+    /// already asks.
+    pub(crate) fn ask_for_first_values(&mut self, is_timed: bool) {
+        let has_uplink = self.overlay.attachment() == Attachment::ByParent
+            && self.links.values().any(|link| link.compares);
+        let asked = self.draw_partners(usize::from(is_timed && !has_uplink));
+        asked.into_iter().for_each(|peer| self.ask(peer));
     }
 
     /// Draws up to `count` peers for a round.
-    fn draw_partners(&mut self, count: usize) -> Vec<NodeId> {
+    pub(crate) fn draw_partners(&mut self, count: usize) -> Vec<NodeId> {
         let mut partners = self.draw_peers(count, None);
         let preferred = self.overlay.preferred(&self.place, &self.watched());
         if preferred.is_empty() {
@@ -136,56 +59,8 @@ impl Node {
         partners
     }
 
-    /// Whether the tree has had time to deliver everything. If a comparison finds a difference now,
-    /// the tree has failed, and others may lack the same values.
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.now - self.learned_at > self.config.gossip_interval
-    }
-
-    /// Whether the tree has failed recently.
-    pub(crate) fn is_troubled(&self) -> bool {
-        self.schedule.is_troubled(self.now, self.round_interval())
-    }
-
-    fn trust(&self) -> Trust {
-        // If the uplink has died, no other node may be able to bypass it, and this node just sees silence.
-        let is_on_its_own = self.overlay.attachment() == Attachment::ByChild;
-        if self.is_troubled() || is_on_its_own && self.is_quiet() {
-            Trust::Troubled
-        } else if !self.is_well() {
-            Trust::Unconfirmed
-        } else if is_on_its_own {
-            Trust::WellOnItsOwn
-        } else {
-            Trust::Well
-        }
-    }
-
-    /// Whether the tree works, as far as the node can tell:
-    ///
-    /// - All neighbors understand frames, and none is a suspect.
-    /// - The uplink has sent its summary, so the two compare. The root has no uplink, and any
-    ///   neighbor will do.
-    fn is_well(&self) -> bool {
-        let has_told =
-            |peer: &NodeId| self.links.get(peer).is_some_and(|link| link.told().is_some());
-        let answers = |&peer: &NodeId| {
-            self.speaks_frames(peer) && self.links.get(&peer).is_none_or(|link| !link.is_suspect())
-        };
-        // Right after the start, the link to the uplink compares by itself.
-        let is_new = self.overlay.is_computed()
-            && self.place.uplink.is_some()
-            && self.now - self.started_at < self.round_interval().saturating_mul(2);
-        is_new
-            || self.place.neighbors.iter().all(answers)
-                && match &self.place.uplink {
-                    Some(uplink) => has_told(uplink),
-                    None => self.place.targets().any(|peer| has_told(&peer)),
-                }
-    }
-
     /// Asks a peer for values that this node lacks.
-    fn ask(&mut self, peer: NodeId) {
+    pub(crate) fn ask(&mut self, peer: NodeId) {
         match self.speaks(peer) {
             Speaks::Frames => self.ask_for_difference(peer),
             Speaks::Unknown => {
