@@ -1,8 +1,9 @@
-//! The node's answers to requests, message by message.
+//! The node's answers to the requests of the four tasks, in the tasks' order. All other requests are in `requests/further.rs`.
+
+mod further;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use gossiper_core::{Input, Instant, Node, NodeId, Outbox, Refusal, Strategy, Topology, Via};
 use gossiper_wire as wire;
@@ -10,7 +11,6 @@ use gossiper_wire::{Body, List, Quotient, Value};
 use log::{info, warn};
 
 use crate::names::Names;
-use crate::theory;
 use crate::translate;
 
 /// Everything that requests are about.
@@ -68,89 +68,28 @@ impl Desk {
         request: &'a Body<'a>,
         outbox: &mut Outbox,
     ) -> Option<Body<'a>> {
-        Some(match request {
-            Body::Init { node_id, node_ids } => return self.init(node_id, node_ids),
-            Body::Topology { topology } => return self.topology(now, topology, outbox),
-            Body::Broadcast { message, .. } => return self.broadcast(now, message, outbox),
-            Body::Read => Body::ReadOk { messages: self.known.list(&self.node) },
-            Body::GossipRound => self.gossip_round(now, outbox),
-            Body::Digest => Body::DigestOk {
-                digest: self.node.set_digest().to_string().into(),
-                count: self.node.payload_count() as u64,
-            },
-            Body::DigestSync { remote_digest, remote_messages } => {
-                return self.digest_sync(now, peer, remote_digest, *remote_messages, outbox);
-            }
-            Body::Configure { fanout, gossip_interval_ms } => {
-                let input = Input::Configure {
-                    fanout: fanout.map(|fanout| usize::try_from(fanout).unwrap_or(usize::MAX)),
-                    gossip_interval: gossip_interval_ms.map(Duration::from_millis),
-                };
-                self.node.handle(now, input, outbox);
-                Body::ConfigureOk
-            }
-            Body::CalcFanout { nodes, target_prob, rounds } => {
-                return calc_fanout(*nodes, *target_prob, *rounds);
-            }
-            Body::SimulateGossip { nodes, fanout, rounds, trials } => {
-                return self.simulate_gossip([*nodes, *fanout, *rounds, *trials]);
-            }
-            Body::CheckAcks => self.check_acks(now, outbox),
-            Body::DeliveryInfo { value } => return self.delivery_info(value),
-            Body::Partition { blocked } => self.partition(now, blocked, outbox),
-            Body::Heal => {
-                self.partition(now, &[], outbox);
-                Body::HealOk
-            }
-            other => return self.statistics(other),
-        })
+        match request {
+            // All tasks.
+            Body::Init { node_id, node_ids } => self.init(node_id, node_ids),
+            Body::Broadcast { message, .. } => self.broadcast(now, message, outbox),
+            Body::Read => Some(self.read()),
+            // Task 1, fanout.
+            Body::GossipStats => Some(self.gossip_stats()),
+            // Task 2, rounds.
+            Body::GossipRound => Some(self.gossip_round(now, outbox)),
+            Body::Convergence => Some(self.convergence()),
+            // Task 3, failure.
+            Body::Topology { topology } => self.topology(now, topology, outbox),
+            Body::CheckAcks => Some(self.check_acks(now, outbox)),
+            Body::FailureStats => Some(self.failure_stats()),
+            // Task 4, hybrid.
+            Body::DeliveryInfo { value } => self.delivery_info(value),
+            Body::HybridStats => Some(self.hybrid_stats()),
+            _ => self.answer_further(now, peer, request, outbox),
+        }
     }
 
-    /// The requests that only ask for numbers.
-    fn statistics(&self, request: &Body<'_>) -> Option<Body<'_>> {
-        let stats = self.node.stats();
-        let count = self.node.payload_count() as u64;
-        Some(match request {
-            Body::GossipStats => Body::GossipStatsOk {
-                broadcasts_received: stats.broadcasts_received,
-                gossip_messages_sent: stats.messages_sent,
-                messages_per_op: Quotient {
-                    numerator: stats.messages_sent,
-                    denominator: stats.broadcasts_received,
-                },
-                unique_messages: count,
-            },
-            Body::TreeInfo => Body::TreeInfoOk {
-                neighbors: self
-                    .node
-                    .neighbors()
-                    .iter()
-                    .map(|&id| self.names.name(id).into())
-                    .collect(),
-                message_count: count,
-            },
-            Body::FailureStats => Body::FailureStatsOk {
-                total_failures: stats.failures,
-                direct_deliveries: stats.direct_deliveries,
-            },
-            Body::HybridStats => Body::HybridStatsOk {
-                tree_deliveries: stats.tree_deliveries,
-                gossip_deliveries: stats.gossip_deliveries,
-                total: stats.tree_deliveries + stats.gossip_deliveries,
-            },
-            Body::Convergence => Body::ConvergenceOk {
-                rounds: stats.rounds,
-                last_learning_round: stats.last_learning_round,
-            },
-            Body::PartitionStatus => Body::PartitionStatusOk {
-                blocked: self.blocked.iter().map(Cow::from).collect(),
-                is_partitioned: !self.blocked.is_empty(),
-                messages_dropped: stats.partition_drops,
-            },
-            _ => return None,
-        })
-    }
-
+    /// The first `init` has started the node. A second one must have the same `node_id` and `node_ids`.
     fn init(&self, node_id: &str, node_ids: &[Cow<'_, str>]) -> Option<Body<'static>> {
         let me = self.names.name(self.me);
         let mut members: BTreeSet<&str> = node_ids.iter().map(AsRef::as_ref).collect();
@@ -167,6 +106,61 @@ impl Desk {
         )
     }
 
+    /// Stores a client's `message`, and spreads it if it is new.
+    fn broadcast(
+        &mut self,
+        now: Instant,
+        message: &Value<'_>,
+        outbox: &mut Outbox,
+    ) -> Option<Body<'static>> {
+        let payload = translate::payload(message);
+        if let Some(refused) = self.node.refusal(&payload) {
+            let code = match refused {
+                Refusal::TooLarge { .. } => MALFORMED_REQUEST,
+                Refusal::Full => TEMPORARILY_UNAVAILABLE,
+            };
+            return refusal(code, refused.to_string());
+        }
+        self.node.handle(now, Input::Broadcast(payload), outbox);
+        Some(Body::BroadcastOk)
+    }
+
+    /// `messages` lists all values, in the order of their arrival.
+    fn read(&mut self) -> Body<'_> {
+        Body::ReadOk { messages: self.known.list(&self.node) }
+    }
+
+    /// `broadcasts_received` counts clients' broadcasts, and `gossip_messages_sent` all messages to peers, replies too.
+    /// `messages_per_op` is their quotient, and `unique_messages` the number of values.
+    fn gossip_stats(&self) -> Body<'static> {
+        let stats = self.node.stats();
+        Body::GossipStatsOk {
+            broadcasts_received: stats.broadcasts_received,
+            gossip_messages_sent: stats.messages_sent,
+            messages_per_op: Quotient {
+                numerator: stats.messages_sent,
+                denominator: stats.broadcasts_received,
+            },
+            unique_messages: self.node.payload_count() as u64,
+        }
+    }
+
+    /// Runs a round now. `peers_contacted` counts the peers that were drawn, even if there is nothing to send, and
+    /// `messages_sent` the known values, each once.
+    fn gossip_round(&mut self, now: Instant, outbox: &mut Outbox) -> Body<'static> {
+        let messages_sent = self.node.payload_count() as u64;
+        self.node.handle(now, Input::Round, outbox);
+        let peers_contacted = self.node.config().fanout.min(self.node.peers().len()) as u64;
+        Body::GossipRoundOk { peers_contacted, messages_sent }
+    }
+
+    /// `rounds` counts the rounds so far, and the node learned its latest value in `last_learning_round`.
+    fn convergence(&self) -> Body<'static> {
+        let stats = self.node.stats();
+        Body::ConvergenceOk { rounds: stats.rounds, last_learning_round: stats.last_learning_round }
+    }
+
+    /// `topology` lists the neighbors of each node. If they form a tree, the node forwards along it.
     fn topology(
         &mut self,
         now: Instant,
@@ -216,70 +210,8 @@ impl Desk {
         }
     }
 
-    fn broadcast(
-        &mut self,
-        now: Instant,
-        message: &Value<'_>,
-        outbox: &mut Outbox,
-    ) -> Option<Body<'static>> {
-        let payload = translate::payload(message);
-        if let Some(refused) = self.node.refusal(&payload) {
-            let code = match refused {
-                Refusal::TooLarge { .. } => MALFORMED_REQUEST,
-                Refusal::Full => TEMPORARILY_UNAVAILABLE,
-            };
-            return refusal(code, refused.to_string());
-        }
-        self.node.handle(now, Input::Broadcast(payload), outbox);
-        Some(Body::BroadcastOk)
-    }
-
-    fn gossip_round(&mut self, now: Instant, outbox: &mut Outbox) -> Body<'static> {
-        let messages_sent = self.node.payload_count() as u64;
-        self.node.handle(now, Input::Round, outbox);
-        let peers_contacted = self.node.config().fanout.min(self.node.peers().len()) as u64;
-        Body::GossipRoundOk { peers_contacted, messages_sent }
-    }
-
-    fn digest_sync(
-        &mut self,
-        now: Instant,
-        peer: Option<NodeId>,
-        remote_digest: &str,
-        remote_messages: Option<List<'_>>,
-        outbox: &mut Outbox,
-    ) -> Option<Body<'_>> {
-        if self.node.set_digest().to_string() == remote_digest {
-            let (matched, transferred, local_messages) = (true, 0, None);
-            return Some(Body::DigestSyncOk { matched, transferred, local_messages });
-        }
-        let known_before = self.node.payload_count();
-        if let Some(remote) = remote_messages {
-            let payloads = match translate::payloads(remote) {
-                Ok(payloads) => payloads,
-                Err(error) => return refusal(error.code(), error.text().to_owned()),
-            };
-            let from = peer.unwrap_or(NodeId::GUEST);
-            self.node.handle(now, Input::Merge { from, payloads }, outbox);
-        }
-        Some(Body::DigestSyncOk {
-            matched: false,
-            transferred: (self.node.payload_count() - known_before) as u64,
-            local_messages: Some(self.known.list(&self.node)),
-        })
-    }
-
-    fn simulate_gossip(&self, sizes: [u64; 4]) -> Option<Body<'static>> {
-        let [nodes, fanout, rounds, trials] = sizes;
-        match theory::simulate(nodes, fanout, rounds, trials, self.seed) {
-            Ok(epidemic) => Some(Body::SimulateGossipOk {
-                delivery_rate: epidemic.delivery_rate,
-                avg_rounds_to_all: epidemic.rounds_to_all,
-            }),
-            Err(error) => refusal(MALFORMED_REQUEST, error.to_string()),
-        }
-    }
-
+    /// Looks for timeouts now. `timed_out` and `direct_sent` count the overdue forwards and their direct messages since the last
+    /// `check_acks`. As in the course's example, `pending` includes `timed_out`, besides the forwards that still wait.
     fn check_acks(&mut self, now: Instant, outbox: &mut Outbox) -> Body<'static> {
         self.node.handle(now, Input::CheckAcks, outbox);
         let stats = self.node.stats();
@@ -293,6 +225,16 @@ impl Desk {
         }
     }
 
+    /// `total_failures` and `direct_deliveries` are the sums of `timed_out` and `direct_sent` since the start.
+    fn failure_stats(&self) -> Body<'static> {
+        let stats = self.node.stats();
+        Body::FailureStatsOk {
+            total_failures: stats.failures,
+            direct_deliveries: stats.direct_deliveries,
+        }
+    }
+
+    /// `delivered_via` and `hops` describe the first copy of `value`. A client's own broadcast has come by tree, in 0 hops.
     fn delivery_info<'a>(&self, value: &Value<'a>) -> Option<Body<'a>> {
         let Some(delivery) = self.node.delivery(value.key().as_bytes()) else {
             return refusal(KEY_DOES_NOT_EXIST, "this node does not know the value");
@@ -304,29 +246,13 @@ impl Desk {
         Some(Body::DeliveryInfoOk { value: value.clone(), delivered_via, hops: delivery.hops })
     }
 
-    fn partition(
-        &mut self,
-        now: Instant,
-        blocked: &[Cow<'_, str>],
-        outbox: &mut Outbox,
-    ) -> Body<'static> {
-        self.blocked = blocked.iter().map(|name| name.to_string()).collect();
-        // One that is not known yet may be named by a later topology.
-        let ids = blocked.iter().filter_map(|name| self.names.number(name));
-        self.node.handle(now, Input::Partition(ids.collect()), outbox);
-        Body::PartitionOk
-    }
-}
-
-fn calc_fanout(nodes: u64, target_prob: f64, rounds: u64) -> Option<Body<'static>> {
-    match theory::min_fanout(nodes, target_prob, rounds) {
-        Some((min_fanout, miss_prob)) => Some(Body::CalcFanoutOk { min_fanout, miss_prob }),
-        None => refusal(
-            MALFORMED_REQUEST,
-            format!(
-                "calc_fanout needs nodes >= 2, rounds >= 1 and 0 <= target_prob <= 1, \
-                 not {nodes}, {rounds} and {target_prob}"
-            ),
-        ),
+    /// `tree_deliveries` and `gossip_deliveries` count the values by the way of their first copy, and `total` is their sum.
+    fn hybrid_stats(&self) -> Body<'static> {
+        let stats = self.node.stats();
+        Body::HybridStatsOk {
+            tree_deliveries: stats.tree_deliveries,
+            gossip_deliveries: stats.gossip_deliveries,
+            total: stats.tree_deliveries + stats.gossip_deliveries,
+        }
     }
 }
