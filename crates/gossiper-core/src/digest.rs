@@ -15,6 +15,7 @@ use crate::{NodeId, RumorId};
 /// It hashes the payloads, not their names. So nodes that know the same payloads by different names
 /// still agree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Summary {
     /// The sum of the hashes of all payloads.
     pub hash: u64,
@@ -24,6 +25,7 @@ pub struct Summary {
 
 /// Exactly which rumors of one origin and incarnation a node holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct StreamDigest {
     /// See [`RumorId::origin`](crate::RumorId::origin).
     pub origin: NodeId,

@@ -7,6 +7,7 @@ use core::fmt;
 /// The host chooses the numbers. They can be places in the sorted member list, or the first bytes
 /// of public keys.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct NodeId(pub u64);
 
 impl NodeId {
@@ -23,12 +24,14 @@ impl fmt::Display for NodeId {
 /// The number of a message. A node counts all messages that it sends, from 0. Acknowledgements
 /// refer to this number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct MessageId(pub u64);
 
 /// The name of a rumor.
 ///
 /// A node that restarts gets another incarnation, so it never uses a name twice.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RumorId {
     /// The node that named the rumor, usually the one that its client gave it to.
     pub origin: NodeId,

@@ -5,6 +5,16 @@
 //! carries out what it then finds in the [`Outbox`], and calls again at [`Node::next_wakeup`]. The
 //! host can be a process, a simulator, or a test.
 //!
+//! # Before you start
+//!
+//! - **Delivery is unordered.** A value may arrive after a later one, even from the same origin.
+//! - **Equal payloads are one value.** If you broadcast `invalidate user:1` twice, each node delivers it once. To repeat a
+//!   message, put a unique id into its bytes, or into its [key](Payload::with_key).
+//! - **The transport must carry large frames,** of 256 KiB and more. Use TCP or QUIC streams, and not bare UDP.
+//! - **Memory grows with every broadcast,** unless the host keeps the payloads, and tells the node which ones to forget.
+//!
+//! [What a host must provide](#what-a-host-must-provide) has the details of the last two.
+//!
 //! # A host for three nodes
 //!
 //! This host is a simulator in one loop. Its network takes 10 ms per message, and loses the first
@@ -70,13 +80,14 @@
 //! ```
 //!
 //! A host with a real network has the same loop for a single node. It waits for a packet until
-//! `next_wakeup`, and encodes each [`Message`] in a format of its choice. The crate
-//! `gossiper-maelstrom` does so with JSON lines.
+//! `next_wakeup`, and encodes each [`Message`] in a format of its choice. With the feature `serde`, messages
+//! and notices implement `Serialize` and `Deserialize`, and the crate's `examples/tcp.rs` uses that to host nodes over TCP.
+//! The encoded form may change with the crate's minor version. A [kept](Payload::kept) payload is encoded as its size.
 //!
 //! # What a host must provide
 //!
-//! The crate has no transport, codec, membership, or storage. `gossiper-net` is a host that has all
-//! four. Another host must provide the following.
+//! The crate has no transport, membership, or storage. `gossiper-net` is a host that has all
+//! three. Another host must provide the following.
 //!
 //! **Large messages.** A frame carries up to 256 KiB of payloads in up to 8,192 rumors, and no setting
 //! lowers that. A larger payload travels alone, up to [`Config::payload_bytes_max`], which is 15 MiB by
@@ -132,6 +143,9 @@
 
 extern crate alloc;
 
+// The reference lists methods in the order of the modules, and should begin with `Node::new` and `Node::handle`.
+mod node;
+
 mod compare;
 mod config;
 mod digest;
@@ -145,7 +159,6 @@ mod list;
 mod members;
 mod message;
 mod network;
-mod node;
 mod overlay;
 mod payload;
 mod peers;

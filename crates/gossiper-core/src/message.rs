@@ -11,6 +11,7 @@ use crate::{MessageId, NodeId, Payload, RumorId, StreamDigest, Summary};
 /// All but [`Frame`](Message::Frame) are plain messages, which any broadcast node understands.
 /// Frames go only to peers that have announced that they understand them.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Message {
     /// An eager push along the tree, or a direct delivery that bypasses a silent neighbor. The
@@ -65,6 +66,7 @@ pub enum Message {
 /// also compare what they hold and repair it, with frames that belong to no link. These have the
 /// number 0.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Frame {
     /// Identifies the sender's start. If it changes, the sender has restarted and holds nothing
     /// from before.
@@ -114,6 +116,7 @@ impl Frame {
 /// Which frames have arrived on a link. Every acknowledgement covers all of them, so it doesn't
 /// matter if one is lost.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Acked {
     /// The incarnation of the node that sent these frames.
     pub incarnation: u64,
@@ -128,6 +131,7 @@ pub struct Acked {
 
 /// A rumor in a frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Rumor {
     /// Its name. If the host can't tell the origin, this is `None`, and the receiver names the
     /// rumor.

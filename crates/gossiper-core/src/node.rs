@@ -124,6 +124,24 @@ impl Node {
         Self::sharing(id, Members::new(members.to_vec()), config, incarnation, seed, now)
     }
 
+    /// Handles something that happens at `now`, and appends the outputs to the outbox.
+    ///
+    /// The node counts and drops invalid messages from peers.
+    ///
+    /// # Panics
+    ///
+    /// If `now` is earlier than in the last call. Time must not go backwards, or all time-outs
+    /// would be wrong.
+    pub fn handle(&mut self, now: Instant, input: Input, outbox: &mut Outbox) {
+        self.step(now, input, outbox, true);
+    }
+
+    /// Returns when the node next needs an [`Input::Wakeup`], unless something else happens before.
+    #[must_use]
+    pub fn next_wakeup(&self) -> Option<Instant> {
+        self.links_due.into_iter().chain(self.next_round()).min().map(|at| at.max(self.now))
+    }
+
     /// Creates [a node](Self::new) that shares its member list with others. If the list lacks `id`,
     /// the node makes a list of its own.
     #[must_use]
@@ -182,18 +200,6 @@ impl Node {
         node.set_topology(None);
         node.links_due = node.next_due();
         node
-    }
-
-    /// Handles something that happens at `now`, and appends the outputs to the outbox.
-    ///
-    /// The node counts and drops invalid messages from peers.
-    ///
-    /// # Panics
-    ///
-    /// If `now` is earlier than in the last call. Time must not go backwards, or all time-outs
-    /// would be wrong.
-    pub fn handle(&mut self, now: Instant, input: Input, outbox: &mut Outbox) {
-        self.step(now, input, outbox, true);
     }
 
     /// Like [`handle`](Self::handle), but leaves the links to the next wake-up, which is due at once.
@@ -318,12 +324,6 @@ impl Node {
             self.refresh_overlay();
             self.links_due = Some(self.now);
         }
-    }
-
-    /// Returns when the node next needs an [`Input::Wakeup`], unless something else happens before.
-    #[must_use]
-    pub fn next_wakeup(&self) -> Option<Instant> {
-        self.links_due.into_iter().chain(self.next_round()).min().map(|at| at.max(self.now))
     }
 
     /// Whether values wait because there are too many to send at once. [`Input::Flush`] and

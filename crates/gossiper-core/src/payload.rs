@@ -105,6 +105,47 @@ impl fmt::Debug for Payload {
     }
 }
 
+#[cfg(feature = "serde")]
+mod encoding {
+    use alloc::borrow::Cow;
+
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::{Content, Payload};
+
+    /// The place of a kept payload is left out, because it means nothing to another node.
+    #[derive(Serialize, Deserialize)]
+    #[serde(rename = "Payload")]
+    enum Encoded<'a> {
+        Here { bytes: Cow<'a, [u8]>, key: Option<Cow<'a, [u8]>> },
+        Kept { len: u32 },
+    }
+
+    impl Serialize for Payload {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            let encoded = match &self.0 {
+                Content::Here { bytes, key } => Encoded::Here {
+                    bytes: Cow::Borrowed(bytes),
+                    key: key.as_deref().map(Cow::Borrowed),
+                },
+                &Content::Kept { len, .. } => Encoded::Kept { len },
+            };
+            encoded.serialize(serializer)
+        }
+    }
+
+    impl<'de> Deserialize<'de> for Payload {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            Ok(match Encoded::deserialize(deserializer)? {
+                Encoded::Here { bytes, key } => {
+                    Self::with_key(&bytes, key.as_ref().unwrap_or(&bytes))
+                }
+                Encoded::Kept { len } => Self::kept_at(0, len),
+            })
+        }
+    }
+}
+
 /// The reason why a node can't keep a payload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusal {

@@ -13,6 +13,7 @@ use crate::{NodeId, RumorId};
 /// [`Outbox::drain_notices`](crate::Outbox::drain_notices), and sends them in order with the messages.
 /// A lost notice costs time or bytes, but never a value.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Notice {
     /// A long packet from the receiver is advancing here.
