@@ -60,6 +60,15 @@ fn the_lessons_show_what_their_experiments_print() {
     each(&sessions, |session| play(&python, session));
 }
 
+#[test]
+fn the_readme_shows_rows_that_the_simulator_prints() {
+    let session = sessions("README.md").into_iter().find(|it| it.starts_with("sim ")).unwrap();
+    let [shown, printed] = run("", &session);
+    for row in shown.lines().filter(|&row| row != "…") {
+        assert!(printed.lines().any(|line| line == row), "{row}\n{printed}");
+    }
+}
+
 /// Runs `gossiper play --web`, and returns what its page gets about the recording and the live cluster.
 fn watch(folder: &Folder, args: &[String]) -> [serde_json::Value; 2] {
     let mut command = Command::new(GOSSIPER);
