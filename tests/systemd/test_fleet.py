@@ -30,7 +30,7 @@ def operate(site, command, role="OPERATOR", code=0):
 def deploy(site, page, extra="", code=0):
     text = f"server {{ include listen; {TLS} {extra} return 200 {page}; }}"
     site.node.write("/conf.d/site.conf", text)
-    upload = f"upload nginx /conf.d --prune --no-repeat --wait-applied={PATIENCE}s"
+    upload = f"upload nginx /conf.d --prune --wait-applied={PATIENCE}s"
     return operate(site, upload, "PIPELINE", code)
 
 

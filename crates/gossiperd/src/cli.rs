@@ -19,7 +19,7 @@ pub(crate) use self::keys::{
 };
 pub(crate) use self::reach::ReachArgs;
 pub(crate) use self::sync::{
-    OverrideArgs, RollbackArgs, RolloutArgs, SyncArgs, UploadArgs, WaitApplied,
+    OverrideArgs, RepeatArgs, RollbackArgs, RolloutArgs, SyncArgs, UploadArgs, WaitApplied,
 };
 
 /// Durable pub/sub and key-value replication, without a broker or a leader

@@ -31,6 +31,8 @@ fn has_variable(command: &str, flag: &str) -> bool {
         "idempotency-key" => command == "publish",
         "prefix" | "prune" | "if-match" | "if-absent" | "changes" | "status" => false,
         "all" | "base" | "diff" | "to" | "yes" | "no-renewals" => false,
+        // A retry is a person's decision about one change.
+        "repeat" | "no-repeat" => false,
         "force" => command != "override",
         _ => true,
     }

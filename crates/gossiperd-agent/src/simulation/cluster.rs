@@ -114,7 +114,7 @@ impl Cluster {
         self.write(&Vec::from_iter(KEYS.into_iter().filter(differs)), files, true);
     }
 
-    /// Uploads the topic's own files with `--prune`. A person leaves out `--no-repeat`.
+    /// Uploads the topic's own files with `--prune`. Only a person adds `--repeat`.
     pub(super) fn run_pipeline(&mut self, no_repeat: bool) {
         self.trace(format_args!("a pipeline runs with no_repeat={no_repeat}"));
         let Shared { changes, files, roster, .. } = &self.shared;
@@ -126,7 +126,7 @@ impl Cluster {
         let departures = roster.departures.values().cloned().collect();
         let holds = rollout::Holds::new(self.present_reports(), departures, Some(&self.overview()));
         let keys =
-            holds.repeats(no_repeat, false, &Vec::from_iter(&values), |it| !files.contains_key(it));
+            holds.repeats(!no_repeat, &Vec::from_iter(&values), |it| !files.contains_key(it));
         if !keys.is_empty() {
             self.write(&Vec::from_iter(keys.keys().map(String::as_str)), files.clone(), !no_repeat);
         }

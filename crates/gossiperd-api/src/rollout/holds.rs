@@ -54,20 +54,15 @@ impl Holds {
         Self { reports, left, unproven }
     }
 
-    /// The keys that an upload writes again, although the topic has their results already. An upload that changes
-    /// other files doesn't vouch for those that may have killed a machine.
+    /// The keys that an upload writes again, although the topic has their results already. `is_asked_for` is `--repeat`.
     pub fn repeats(
-        mut self,
-        no_repeat: bool,
-        changes_files: bool,
+        &self,
+        is_asked_for: bool,
         values: &[&Written],
         is_removed: impl Fn(&str) -> bool,
     ) -> BTreeMap<String, String> {
-        if no_repeat && Rule::OnlyPersonRepeats.holds() {
+        if !is_asked_for && Rule::OnlyPersonRepeats.holds() {
             return BTreeMap::new();
-        }
-        if changes_files {
-            (self.left, self.unproven) = Default::default();
         }
         self.keys(values, is_removed)
     }

@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use gossiper_net::MessageId;
 
-use super::{Client, ListArgs, ReachArgs, WaitApplied};
+use super::{Client, ListArgs, ReachArgs, RepeatArgs, WaitApplied};
 
 #[derive(Args, Debug)]
 pub(crate) struct KeyArgs {
@@ -190,9 +190,8 @@ pub(crate) struct ImportArgs {
     #[arg(long)]
     pub(crate) prune: bool,
 
-    /// Never retry a value or a removal that a failed or dead agent blocks; for pipelines
-    #[arg(long)]
-    pub(crate) no_repeat: bool,
+    #[command(flatten)]
+    pub(crate) retry: RepeatArgs,
 
     /// Only touch the keys that begin with this; any other key in the file is an error
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]

@@ -186,9 +186,8 @@ pub(crate) struct UploadArgs {
     #[arg(long)]
     pub(crate) prune: bool,
 
-    /// Never retry a value or a removal that a failed or dead agent blocks; for pipelines
-    #[arg(long)]
-    pub(crate) no_repeat: bool,
+    #[command(flatten)]
+    pub(crate) retry: RepeatArgs,
 
     /// Put this before each path, as in `sites/`, and touch no other keys
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
@@ -275,6 +274,18 @@ fn mode(text: &str) -> Result<u32, String> {
         Ok(mode @ 0o400..=0o777) => Ok(mode),
         _ => Err("give three octal digits that let the owner read, such as 644 or 600".into()),
     }
+}
+
+/// For `upload` and `import`.
+#[derive(Args, Debug)]
+pub(crate) struct RepeatArgs {
+    /// Retry the unchanged values and removals that a failed or dead agent blocks, so they can reach all stages
+    #[arg(long, overrides_with = "no_repeat")]
+    pub(crate) repeat: bool,
+
+    /// Leave blocked changes blocked, which is the default
+    #[arg(long)]
+    no_repeat: bool,
 }
 
 /// For commands that change keys.

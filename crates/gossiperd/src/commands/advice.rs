@@ -6,7 +6,6 @@
 //! | --- | --- | --- |
 //! | `restore` | bring back the value that the first run has replaced | the id |
 //! | `rollback` | choose another revision | `--to` |
-//! | `upload`, `import` | release the changes that an agent has rejected meanwhile | `--no-repeat` |
 //! | `publish` | publish the messages again | `--idempotency-key` |
 //! | a conditional `set` or `remove` | find its condition false | `--idempotency-key` |
 

@@ -42,8 +42,8 @@ pub(super) struct Job<'a> {
     pub(super) place: String,
     /// The sentence that says whether it is safe to run the command again after it has stopped.
     pub(super) advice: &'a str,
-    /// The command line that checks the same changes with `--reach 2`, unless the user's own command does that with this flag.
-    pub(super) replicating_command: Option<String>,
+    /// How to check the same changes with `--reach 2`, as the end of a sentence.
+    pub(super) how_to_replicate: String,
     /// If the changes need several requests, a warning says what an interruption would cause.
     pub(super) risk: Option<&'a str>,
     /// The changes belong together, as the files of an upload do. If they fit one batch, only a refusal of its size
@@ -72,7 +72,7 @@ impl<'a> Job<'a> {
             progress,
             place,
             advice,
-            replicating_command: None,
+            how_to_replicate: "run the command again with --reach 2".into(),
             risk: None,
             is_one_revision: true,
             skips_conflicts: false,
@@ -154,10 +154,7 @@ impl<'a> Job<'a> {
     /// Without a reach, only the node that the job has left may have its earlier changes.
     fn warn_of_failover(&self, left: &str) {
         if self.nodes_wanted().is_none_or(|wanted| wanted < 2) {
-            let remedy = match &self.replicating_command {
-                Some(command) => format!("run: {command}"),
-                None => "run the command again with --reach 2".into(),
-            };
+            let remedy = &self.how_to_replicate;
             self.progress.note(&format!(
                 "warning: the command has left {left}, which may not have passed on its last changes. They arrive when \
                  that node is back. If it stays down, {remedy}"

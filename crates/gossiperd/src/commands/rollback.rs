@@ -135,7 +135,7 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     let two_nodes = ReachArgs { nodes: Some(2), ..args.reach };
     let job = Job {
         risk: Some(&risk),
-        replicating_command: Some(command_for(&args, &target, two_nodes)),
+        how_to_replicate: format!("run: {}", command_for(&args, &target, two_nodes)),
         ..Job::new(&node, topic, args.reach, &progress, &advice)
     };
     let written = job.write_all(writes, |_| {}).await?;

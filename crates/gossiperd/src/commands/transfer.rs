@@ -12,9 +12,8 @@ use gossiperd_client::note;
 use gossiperd_client::pages::KeyList;
 use gossiperd_client::remote::Remote;
 use gossiperd_client::write::{Condition, Write};
-use gossiperd_process::output::{check_close, is_closed, print};
+use gossiperd_process::output::{check_close, print};
 
-use super::applied::repeats::SafeRun;
 use super::applied::{self, Waiter, Written, repeats};
 use super::batches::{Earlier, Job, PARTIAL_ROLLOUT};
 use super::edits::Base;
@@ -23,7 +22,7 @@ use super::history::preview;
 use super::progress::{Progress, if_interrupted};
 use super::{diff, warn_if_pattern, writer};
 use crate::Failure;
-use crate::cli::{ExportArgs, ImportArgs, ReachArgs};
+use crate::cli::{ExportArgs, ImportArgs};
 
 /// An import holds its file in memory a few times.
 pub(super) const FILE_MAX: u64 = 1 << 30;
@@ -80,14 +79,13 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
         return Err(unchanged("the file and --base can't both be stdin".into()));
     }
     let (file, base) = (read(path)?, args.base.as_deref().map(read).transpose()?);
-    import_keys(args, None, file, base, |_| false, |_| Ok(())).await
+    import_keys(args, file, base, |_| false, |_| Ok(())).await
 }
 
-/// The part that `upload` shares, which has a `folder`. `--prune` leaves the keys that are `spared`. `check_present` gets each
+/// The part that `upload` shares. `--prune` leaves the keys that are `spared`. `check_present` gets each
 /// key with the prefix that has a value, before anything is changed.
 pub(super) async fn import_keys(
     args: ImportArgs,
-    folder: Option<&Path>,
     file: Export,
     base: Option<Export>,
     is_spared: impl Fn(&str) -> bool,
@@ -149,14 +147,12 @@ pub(super) async fn import_keys(
     let kept = file.entries().iter().filter(|it| !planned.contains(&*it.key));
     let kept = Vec::from_iter(kept.filter_map(|it| awaited.get(&*it.key)));
     let holds = repeats::fetch_holds(&node, &args.topic).await;
-    let may_release = !args.no_repeat && (holds.is_some() || waiter.is_some());
-    let safe_run = may_release.then_some(SafeRun { args: &args, folder });
+    let repeat = args.retry.repeat;
     let holds = holds.unwrap_or_else(|| Holds::new(Default::default(), Default::default(), None));
     // A held removal fails the wait, as an unchanged value does.
-    let held_removals =
-        holds.keys(&[], |key| args.no_repeat && waiter.is_some() && was_removed(key));
+    let held_removals = holds.keys(&[], |key| !repeat && waiter.is_some() && was_removed(key));
     // An agent tries a rejected change again when its key is written again.
-    let repeated = holds.repeats(args.no_repeat, !planned.is_empty(), &kept, was_removed);
+    let repeated = holds.repeats(repeat, &kept, was_removed);
     let values = file.entries().iter().filter(|it| repeated.contains_key(&*it.key));
     let removals = repeated.keys().filter(|key| was_removed(key));
     let retries = values.map(|it| ImportStep::Change(it.clone()));
@@ -174,8 +170,7 @@ pub(super) async fn import_keys(
     if args.dry_run {
         plan.steps.iter().try_for_each(|step| print(description(step)))?;
     } else {
-        let written =
-            store(&node, &args, safe_run.as_ref(), writes, earlier, &plan, description).await?;
+        let written = store(&node, &args, writes, earlier, &plan, description).await?;
         awaited.extend(written.into_iter().map(|it| (it.key.clone(), it)));
     }
     if file.entries().is_empty() {
@@ -193,7 +188,7 @@ pub(super) async fn import_keys(
     let waiter = waiter.filter(|_| !args.dry_run);
     let has_waited = waiter.is_some();
     let outcome = applied::wait(waiter, awaited.values().cloned().collect()).await;
-    if args.no_repeat && (outcome.is_err() || !has_waited) {
+    if !repeat && (outcome.is_err() || !has_waited) {
         // Without a wait, the agents' reports on a planned key are about the change that this run replaces.
         let is_judged = |key: &str| has_waited || !planned.contains(key);
         let values = awaited.values().filter(|it| !it.is_removal && is_judged(&it.key));
@@ -203,21 +198,13 @@ pub(super) async fn import_keys(
             repeats::advise(&held, &values, &args);
         }
     }
-    // This comes before the error, whose last line says what becomes of the change.
-    if let (Err(error), Some(safe_run)) = (&outcome, safe_run)
-        && !is_closed(error)
-    {
-        note(&safe_run.advice(false));
-    }
     outcome
 }
 
-/// Makes the writes, and prints each step of the plan once it is stored. The other writes repeat held changes. Without a
-/// `safe_run`, the user's own command is safe to run again.
+/// Makes the writes, and prints each step of the plan once it is stored. The other writes repeat held changes.
 async fn store(
     node: &Remote,
     args: &ImportArgs,
-    safe_run: Option<&SafeRun<'_>>,
     writes: Vec<Write<'_>>,
     mut earlier: Earlier,
     plan: &ImportPlan,
@@ -233,16 +220,17 @@ async fn store(
             _ = progress.print(&lines.join("\n"));
         }
     };
-    let advice = match safe_run {
-        Some(safe_run) => safe_run.advice(writes.len() > plan.steps.len()),
-        None => "It is safe to run the command again: another run makes the rest".into(),
+    let advice = match args.retry.repeat {
+        true => {
+            "Run the command again without --repeat: that makes the rest, and names the changes that are still held"
+        }
+        false => "It is safe to run the command again: another run makes the rest",
     };
-    let two_nodes = ReachArgs { nodes: Some(2), ..args.reach };
-    let job = Job {
-        risk: Some(PARTIAL_ROLLOUT),
-        replicating_command: safe_run.map(|safe_run| safe_run.command(two_nodes)),
-        ..Job::new(node, &args.topic, args.reach, &progress, &advice)
-    };
+    let mut job = Job::new(node, &args.topic, args.reach, &progress, advice);
+    job.risk = Some(PARTIAL_ROLLOUT);
+    if args.retry.repeat {
+        job.how_to_replicate += ", and without --repeat";
+    }
     let written = job.write_all(writes, print_steps).await?;
     earlier.leave_out(&written);
     job.verify(&earlier).await?;

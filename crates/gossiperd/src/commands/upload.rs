@@ -25,7 +25,7 @@ struct Listing {
 }
 
 pub(crate) async fn upload(args: UploadArgs) -> Result<(), Failure> {
-    let UploadArgs { topic, folder, dry_run, prune, no_repeat, prefix, reach, wait, client } = args;
+    let UploadArgs { topic, folder, dry_run, prune, retry, prefix, reach, wait, client } = args;
     let refuse = |error: String| format!("nothing was uploaded: {error}");
     let mut listing = Listing::default();
     listing.read_folder(&folder, "", &Progress::new()).map_err(refuse)?;
@@ -58,21 +58,9 @@ pub(crate) async fn upload(args: UploadArgs) -> Result<(), Failure> {
         Ok(())
     };
     let (file, base, diff, prefix) = (None, None, dry_run, prefix.clone());
-    let args = ImportArgs {
-        topic,
-        file,
-        base,
-        diff,
-        dry_run,
-        prune,
-        no_repeat,
-        prefix,
-        reach,
-        wait,
-        client,
-    };
-    import_keys(args, Some(&folder), entries.into_iter().collect(), None, is_spared, check_present)
-        .await
+    let args =
+        ImportArgs { topic, file, base, diff, dry_run, prune, retry, prefix, reach, wait, client };
+    import_keys(args, entries.into_iter().collect(), None, is_spared, check_present).await
 }
 
 fn is_hidden(name: &str) -> bool {

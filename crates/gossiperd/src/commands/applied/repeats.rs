@@ -1,7 +1,6 @@
-//! Repeats the held changes of an import, or with `--no-repeat`, tells a person how to.
+//! Names the held changes of an import, and tells a person how to repeat them.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use gossiperd_api::rollout::report::Stamp;
 use gossiperd_api::rollout::{Holds, command};
@@ -12,8 +11,8 @@ use gossiperd_client::revisions::fetch_overview;
 use gossiperd_client::{agents, note};
 
 use super::Written;
-use crate::cli::{ImportArgs, ReachArgs};
-use crate::commands::advice::{connection_flags, flag, write_flags};
+use crate::cli::ImportArgs;
+use crate::commands::advice::connection_flags;
 use crate::commands::format::Format;
 
 /// Advice has at most this many commands.
@@ -34,49 +33,6 @@ pub(in crate::commands) async fn fetch_holds(node: &Remote, topic: &str) -> Opti
         false => None,
     };
     Some(Holds::new(reports, departures, overview.as_ref()))
-}
-
-/// The user's command with `--no-repeat`. Without that flag, another run would release the changes that an agent has rejected
-/// in the meantime.
-pub(in crate::commands) struct SafeRun<'a> {
-    pub(in crate::commands) args: &'a ImportArgs,
-    /// The folder of an `upload`.
-    pub(in crate::commands) folder: Option<&'a Path>,
-}
-
-impl SafeRun<'_> {
-    pub(in crate::commands) fn command(&self, reach: ReachArgs) -> String {
-        let ImportArgs { topic, file, base, diff, prune, prefix, wait, client, .. } = self.args;
-        let mut flags = vec!["--no-repeat".to_owned()];
-        flags.extend(base.iter().flat_map(|path| flag("--base", &path.to_string_lossy())));
-        flags.extend(diff.then(|| "--diff".into()));
-        flags.extend(prune.then(|| "--prune".into()));
-        if !prefix.is_empty() {
-            flags.extend(flag("--prefix", prefix));
-        }
-        flags.extend([wait.flags(), write_flags(reach, client)].concat());
-        let path = self.folder.or(file.as_deref()).map(Path::to_string_lossy);
-        let arguments = Vec::from_iter([&**topic].into_iter().chain(path.as_deref()));
-        command(if self.folder.is_some() { "upload" } else { "import" }, &arguments, &flags)
-    }
-
-    /// `may_lack_repeats` says that this run was to repeat held changes, and may have stopped before that.
-    pub(in crate::commands) fn advice(&self, may_lack_repeats: bool) -> String {
-        let ImportArgs { file, base, reach, .. } = self.args;
-        let file = self.folder.or(file.as_deref()).unwrap_or("-".as_ref());
-        let reads_stdin = file == "-" || base.as_deref().is_some_and(|base| base == "-");
-        let input = if reads_stdin { ", give this command the same input" } else { "" };
-        let caveat = match may_lack_repeats {
-            true => {
-                " A run with --no-repeat only names the held changes that this run hasn't repeated yet."
-            }
-            false => "",
-        };
-        format!(
-            "Another run would also release the changes that an agent has rejected by then.{caveat} To repeat this run safely{input}:\n  {}",
-            self.command(*reach)
-        )
-    }
 }
 
 /// The changes that have removed these keys. An agent reports a removal under the stamp of that change.
@@ -101,7 +57,7 @@ pub(in crate::commands) fn announce(held: &Held, is_dry_run: bool) {
     if !held.is_empty() {
         note(&format!(
             "{} {} of the unchanged keys again, which an agent has rejected, or has died with: {}\n\
-             That releases these changes, so they can reach all stages. A pipeline should pass --no-repeat",
+             That releases these changes, so they can reach all stages",
             if is_dry_run { "would write" } else { "writing" },
             held.len(),
             describe(held)
@@ -129,7 +85,7 @@ pub(in crate::commands) fn advise(held: &Held, values: &[&Written], args: &Impor
     };
     note(&format!(
         "not repeating {}\nIf these changes are harmful, correct or undo them. Otherwise, a person can repeat them \
-         by running this command without --no-repeat{commands}",
+         by running this command with --repeat{commands}",
         describe(held)
     ));
 }

@@ -66,7 +66,9 @@ fn a_file_that_kills_a_canary_is_held_in_each_revision_until_the_upload_is_repea
     assert!(lines.contains("mortal  canary  dead: it died before it had proven site"), "{lines}");
     assert!(rollout(&node).contains("repeat it:\n  gossiperd restore t site"));
     assert_eq!(fleet.file("site").unwrap(), "1");
-    agent_lines(0, &upload);
+    agent_lines(1, &upload);
+    assert_eq!(fleet.file("site").unwrap(), "1");
+    agent_lines(0, &[&upload[..], &["--repeat"]].concat());
     assert_eq!(fleet.file("site").unwrap(), "deadly");
     wait_for_state(&node, "canary", "gone", 1);
 }

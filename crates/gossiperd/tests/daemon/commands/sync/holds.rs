@@ -29,7 +29,7 @@ fn a_pipeline_repeats_neither_a_value_nor_a_removal_and_says_how_a_person_can() 
     fs::create_dir(&folder).unwrap();
     cluster.write("source/a", "1");
     cluster.write("source/b", "1");
-    let upload = ["upload", "t", &folder, "--prune", "--no-repeat", &url, WAIT];
+    let upload = ["upload", "t", &folder, "--prune", &url, WAIT];
     agent_lines(0, &upload);
 
     for (key, cure) in [("a", "gossiperd restore t a"), ("b", "gossiperd remove t b")] {
@@ -43,9 +43,10 @@ fn a_pipeline_repeats_neither_a_value_nor_a_removal_and_says_how_a_person_can() 
         let (count, error) = (node.api.payloads("t").len(), error_of(&upload));
         assert!(error.contains(&format!("not repeating {key} (held by web)")), "{error}");
         let file = stdout(&["export", "t", &url], "").join("\n");
-        let import = run(&["import", "t", "--prune", "--no-repeat", &url, WAIT], file);
+        let import = run(&["import", "t", "--prune", &url, WAIT], file);
         assert_eq!(import.status.code(), Some(1));
-        let by_person = run(&["upload", "t", &folder, "--prune", "--dry-run", &url], "").stderr;
+        let by_person =
+            run(&["upload", "t", &folder, "--prune", "--repeat", "--dry-run", &url], "").stderr;
         let by_person = String::from_utf8(by_person).unwrap();
         assert!(by_person.contains(&format!("{key} (held by web)\nThat releases")), "{by_person}");
         assert_eq!((node.api.payloads("t").len(), agent.file(key).unwrap()), (count, "1".into()));
@@ -64,7 +65,7 @@ fn a_correction_does_not_offer_to_repeat_the_change_that_it_replaces() {
     wait_for_agents(&node, "t", 1);
     fs::create_dir(&folder).unwrap();
     ["corrected", "pruned"].iter().for_each(|it| cluster.write(&format!("source/{it}"), "harmful"));
-    let upload = ["upload", "t", &folder, "--prune", "--no-repeat", &url];
+    let upload = ["upload", "t", &folder, "--prune", &url];
     let notes =
         |flags: &[&str]| String::from_utf8(run(&[&upload, flags].concat(), "").stderr).unwrap();
     let both = "not repeating corrected (held by web)";
@@ -114,7 +115,7 @@ fn kill_twice(program: &str) {
     wait_until_good(&node);
     fs::create_dir(&folder).unwrap();
     cluster.write("source/site", "deadly");
-    let pipeline = ["upload", "t", &folder, "--no-repeat", WAIT, &url];
+    let pipeline = ["upload", "t", &folder, WAIT, &url];
     assert!(error_of(&pipeline).contains("not repeating site (held by mortal)"));
     wait_until("the stage has the revision", || {
         let overview = node.api.get("/v1/topics/t/rollout");
@@ -189,7 +190,7 @@ fn a_machine_that_dies_at_the_gate_is_gone() {
     spot.kill();
     fs::remove_file(cluster.path("slow")).unwrap();
     let file = stdout(&["export", "t", &url], "").join("\n");
-    let lines = stdout(&["import", "t", "--no-repeat", WAIT, &url], file).join("\n");
+    let lines = stdout(&["import", "t", WAIT, &url], file).join("\n");
     assert!(lines.contains("spot  fleet   gone"), "{lines}");
 }
 
@@ -234,7 +235,7 @@ fn a_bad_first_upload_is_offered_no_way_back_that_fails_or_drops_a_good_file() {
         fs::create_dir(&folder).unwrap();
         files.iter().for_each(|name| cluster.write(&format!("source/{name}"), "1"));
         cluster.write("outage", "");
-        error_of(&["upload", "t", &folder, "--no-repeat", WAIT, &url]);
+        error_of(&["upload", "t", &folder, WAIT, &url]);
         assert_eq!(remedies(&node)[0], way, "{}", rollout(&node));
     }
 }

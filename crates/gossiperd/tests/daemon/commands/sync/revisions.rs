@@ -285,9 +285,10 @@ fn a_failure_outlasts_an_agent_that_deregisters_until_the_import_is_repeated() {
         (staged(&cluster, &node, "c", &CANARY), staged(&cluster, &node, "f", &FLEET));
     wait_for_agents(&node, "t", 3);
     wait_until_good(&node);
-    let import =
-        || run(&["import", "t", WAIT, &url], r#"{"key":"site","payload":"2"}"#).status.code();
-    assert_eq!(import(), Some(1));
+    let import = |flag| {
+        run(&["import", "t", flag, WAIT, &url], r#"{"key":"site","payload":"2"}"#).status.code()
+    };
+    assert_eq!(import("--no-repeat"), Some(1));
     let process = &mut picky.process.as_mut().unwrap().0;
     kill_process(Pid::from_child(process), Signal::TERM).unwrap();
     assert!(process.wait().unwrap().success());
@@ -297,7 +298,7 @@ fn a_failure_outlasts_an_agent_that_deregisters_until_the_import_is_repeated() {
         (fleet.file("site").unwrap(), &overview(&node)["rejected"][0]["key"]),
         ("1".into(), &json!("site"))
     );
-    assert_eq!((import(), fleet.file("site").unwrap()), (Some(0), "2".into()));
+    assert_eq!((import("--repeat"), fleet.file("site").unwrap()), (Some(0), "2".into()));
 }
 
 #[test]

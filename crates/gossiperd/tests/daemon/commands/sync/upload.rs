@@ -55,7 +55,7 @@ fn an_upload_takes_only_regular_files_and_removes_only_with_prune() {
 }
 
 #[test]
-fn repeating_an_upload_tries_its_rejected_values_and_removals_again() {
+fn only_an_upload_with_repeat_tries_its_rejected_values_and_removals_again() {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
     let (url, folder) = (format!("--url={}", node.api.url()), cluster.path("source"));
@@ -76,14 +76,24 @@ fn repeating_an_upload_tries_its_rejected_values_and_removals_again() {
         cluster.write("outage", "");
         agent_lines(1, &upload);
         fs::remove_file(cluster.path("outage")).unwrap();
-        agent_lines(0, &upload);
+        let count = node.api.payloads("t").len();
+        for flags in [&[][..], &["--no-repeat"], &["--repeat", "--no-repeat"]] {
+            let mut command = Command::new(GOSSIPERD);
+            let output = command.args(upload).args(flags).env("GOSSIPERD_REPEAT", "1").output();
+            let error = String::from_utf8(output.unwrap().stderr).unwrap();
+            assert!(error.contains("by running this command with --repeat"), "{error}");
+        }
+        assert_eq!(node.api.payloads("t").len(), count);
+        // One run is enough, even if it also changes another file.
+        cluster.write("source/c", &has_removal.to_string());
+        agent_lines(0, &[&upload[..], &["--no-repeat", "--repeat"]].concat());
         assert_eq!(
             (agent.file("a").unwrap(), agent.file("b").is_none()),
             ("2".into(), has_removal)
         );
     }
     let count = node.api.payloads("t").len();
-    agent_lines(0, &upload);
+    agent_lines(0, &[&upload[..], &["--repeat"]].concat());
     assert_eq!(node.api.payloads("t").len(), count);
 }
 

@@ -170,26 +170,23 @@ fn an_upload_or_an_import_is_finished_without_releasing_a_rejected_change() {
     wait_for_agents(&node, "t", 1);
     let line = r#"{"key":"d/a","payload":"bad"}"#;
     // The upload writes a new value, and the import is meant to repeat it.
-    for (start, repeats) in [(&["upload", "t", &folder][..], false), (&["import", "t"], true)] {
-        let flags = ["--prefix=d/", "--prune", "--reach=2", WAIT, "--url", &url];
-        let output = run(&[start, &flags].concat(), if repeats { line } else { "" });
+    for (start, input, flags, advice) in [
+        (&["upload", "t", &folder][..], "", &[][..], "It is safe to run the command again"),
+        (&["import", "t"], line, &["--repeat"], "Run the command again without --repeat"),
+    ] {
+        let command = [start, &["--prefix=d/", "--prune", WAIT, "--url", &url]].concat();
+        let output = run(&[&command, flags, &["--reach=2"]].concat(), input);
         let error = stderr(&output);
-        assert!(error.contains(AWAIT_NODES) && !error.contains("It is safe"), "{error}");
-        assert_eq!(error.contains("that this run hasn't repeated yet"), repeats, "{error}");
-        assert_eq!(error.contains("the same input"), repeats, "{error}");
-        let (command, stored) = (advised_in(error), ids(&node));
-        assert!(command.contains("--no-repeat --prune --prefix d/"), "{command}");
-        let too_early = shell(&command, line);
-        assert!(stderr(&too_early).contains(AWAIT_NODES), "{too_early:?}");
+        assert!(error.contains(AWAIT_NODES) && error.contains(advice), "{error}");
+        let stored = ids(&node);
         // The first run waits for the rejection, and the second one begins after it.
         for _ in 0..2 {
-            let output = shell(&command.replace("--reach=2", "--reach=1"), line);
+            let output = run(&command, input);
             assert!(stderr(&output).contains("not repeating d/a"), "{output:?}");
         }
         assert_eq!(ids(&node), stored);
     }
     let error = error_of(&["upload", "t", &folder, "--prefix=d/", WAIT, "--url", &url]);
-    assert!(advised_in(&error).contains("--no-repeat"), "{error}");
     assert!(error.lines().last().unwrap().ends_with("see `gossiperd rollout t`"), "{error}");
 }
 
