@@ -263,6 +263,12 @@ def test_the_next_job_finishes_for_a_dead_one_unless_a_person_has_gone_back(flee
         fleet.job("--overwrite")
 
 
+def test_a_job_refuses_a_link(fleet: Fleet) -> None:
+    fleet.run("mkdir -p origin/conf.d; ln -s site.conf origin/conf.d/link.conf")
+    fleet.commit("first")
+    assert "in place of these links: conf.d/link.conf" in fleet.refused_job()
+
+
 def test_a_job_notices_a_hotfix_while_it_prepares_its_record(fleet: Fleet) -> None:
     fleet.commit("first")
     hotfix = "gossiperd set nginx site.conf hotfix >/dev/null"

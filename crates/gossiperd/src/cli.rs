@@ -96,7 +96,7 @@ pub(crate) enum Command {
     Sync(Box<SyncArgs>),
     /// Set a key for each file of a folder, and print the changes
     ///
-    /// It skips links and hidden entries, and names them.
+    /// It skips hidden entries, and names them. A link inside the folder is an error.
     Upload(UploadArgs),
     /// Show each stage's revision and machines, and why a change is waiting
     Rollout(RolloutArgs),

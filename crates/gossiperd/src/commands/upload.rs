@@ -7,7 +7,7 @@ use std::path::Path;
 
 use gossiper_net::ExportEntry;
 use gossiperd_agent::check_name;
-use gossiperd_api::PAYLOAD_MAX;
+use gossiperd_api::{PAYLOAD_MAX, some_of};
 use rustix::fs::{Mode, OFlags, open};
 
 use super::format::Format;
@@ -22,6 +22,7 @@ struct Listing {
     files: Vec<(String, Vec<u8>)>,
     bytes: u64,
     skipped: BTreeSet<String>,
+    links: Vec<String>,
 }
 
 pub(crate) async fn upload(args: UploadArgs) -> Result<(), Failure> {
@@ -29,6 +30,14 @@ pub(crate) async fn upload(args: UploadArgs) -> Result<(), Failure> {
     let refuse = |error: String| format!("nothing was uploaded: {error}");
     let mut listing = Listing::default();
     listing.read_folder(&folder, "", &Progress::new()).map_err(refuse)?;
+    if !listing.links.is_empty() {
+        let links = some_of(listing.links.iter().map(|path| Format::Terminal.name(path)));
+        return Err(refuse(format!(
+            "a key can't be a link, and the folder has these links: {links}. To upload the files that they point to, \
+             copy the folder with `cp -rL FOLDER COPY`, and upload the copy"
+        ))
+        .into());
+    }
     if listing.files.is_empty() {
         return Err(refuse(format!("{} has no regular files", folder.display())).into());
     }
@@ -88,7 +97,9 @@ impl Listing {
             let skipped = if is_hidden(&name.to_string_lossy()) {
                 "it is hidden"
             } else if kind.is_symlink() {
-                "it is a link"
+                // Following the link could publish any file of this machine, and skipping it would leave its key's old value.
+                self.links.push(path);
+                continue;
             } else if !kind.is_dir() && !kind.is_file() {
                 "it is a device, a socket, or a pipe"
             } else if name.to_str().is_none() {

@@ -1,6 +1,7 @@
 //! `gossiperd upload`, and repeating it after an agent has rejected it.
 
 use std::os::unix::fs::symlink;
+use std::os::unix::net::UnixListener;
 
 use super::*;
 
@@ -18,18 +19,20 @@ fn an_upload_takes_only_regular_files_and_removes_only_with_prune() {
                 .map(|it| it.split('=').next().unwrap().to_owned()),
         )
     };
-    for key in ["gone", "link/inside", ".hidden"] {
+    for key in ["gone", "socket/inside", ".hidden"] {
         set(&node, key, "old");
     }
     set(&node, "sites/a.conf", "# head\nlisten 80;\n");
     assert!(error_of(&upload).contains("nothing was uploaded"));
     fs::create_dir_all(cluster.path("source/.git")).unwrap();
     cluster.write("source/.git/config", "secret");
-    symlink("..", cluster.path("source/link")).unwrap();
+    symlink("..", cluster.path("source/.link")).unwrap();
+    UnixListener::bind(cluster.path("source/socket")).unwrap();
     let error = error_of(&[&upload[..], &["--prune"]].concat());
     assert!(
         error.contains("skipped .git: it is hidden")
-            && error.contains("skipped link: it is a link")
+            && error.contains("skipped .link: it is hidden")
+            && error.contains("skipped socket: it is a device")
     );
     assert!(error.ends_with("has no regular files\n"), "{error}");
 
@@ -45,13 +48,39 @@ fn an_upload_takes_only_regular_files_and_removes_only_with_prune() {
     assert_eq!(with(&[]).len(), 2);
     assert_eq!(run(&["get", "t", "binary", &url], "").stdout, [0xff, 0]);
     assert_eq!(with(&["--prune"]), ["- gone: old"]);
-    assert_eq!(keys(), [".hidden", "binary", "link/inside", "sites/a.conf"]);
+    assert_eq!(keys(), [".hidden", "binary", "sites/a.conf", "socket/inside"]);
     assert_eq!(with(&["--prefix=v2/", "--prune"]).len(), 2);
 
     cluster.write("source/a-new-one", "1");
     cluster.write("source/large", &"x".repeat(2 << 20));
     assert!(error_of(&upload).contains("large: a value has at most"));
     assert_eq!(keys().len(), 6);
+}
+
+#[test]
+fn a_link_inside_the_folder_stops_an_upload_before_its_first_write() {
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    let (url, folder) = (format!("--url={}", node.api.url()), cluster.path("current"));
+    fs::create_dir_all(cluster.path("source/tls")).unwrap();
+    symlink("source", &folder).unwrap();
+    cluster.write("source/index", "1");
+    cluster.write("source/tls/site.crt", "expired");
+    stdout(&["upload", "t", &folder, &url], "");
+
+    cluster.write("source/index", "2");
+    cluster.write("renewed.crt", "renewed");
+    fs::remove_file(cluster.path("source/tls/site.crt")).unwrap();
+    symlink(cluster.path("renewed.crt"), cluster.path("source/tls/site.crt")).unwrap();
+    for flag in ["--prune", "--dry-run"] {
+        let error = error_of(&["upload", "t", &folder, flag, &url]);
+        assert!(error.contains("links: tls/site.crt.") && error.contains("cp -rL"), "{error}");
+    }
+    assert_eq!(stdout(&["keys", "t", &url], ""), ["index=1", "tls/site.crt=expired"]);
+    let copy = cluster.path("copy");
+    assert!(Command::new("cp").args(["-rL", &folder, &copy]).status().unwrap().success());
+    stdout(&["upload", "t", &copy, &url], "");
+    assert_eq!(stdout(&["keys", "t", &url], ""), ["index=2", "tls/site.crt=renewed"]);
 }
 
 #[test]
