@@ -53,6 +53,8 @@ pub(crate) struct SetArgs {
     pub(crate) key: KeyArgs,
 
     /// The value; without it, all of stdin is the value
+    ///
+    /// An empty stdin is an error, and so is one word with a line break from a pipe, as from `echo off`.
     #[arg(allow_negative_numbers = true)]
     pub(crate) value: Option<String>,
 
@@ -168,7 +170,7 @@ pub(crate) struct ImportArgs {
     /// The topic
     pub(crate) topic: String,
 
-    /// A file from `export`; without it, stdin
+    /// A file from `export`, with at least one key; without it, stdin
     pub(crate) file: Option<PathBuf>,
 
     /// The export before it was edited: import only the edits, unless their keys have changed since
@@ -186,7 +188,7 @@ pub(crate) struct ImportArgs {
     /// Also remove the keys that the file lacks
     ///
     /// The removals follow the writes. With --base, only the keys whose lines you have deleted are
-    /// removed. An input without keys is refused.
+    /// removed.
     #[arg(long)]
     pub(crate) prune: bool,
 

@@ -13,6 +13,7 @@ use gossiperd_client::write::{Condition, Write};
 use gossiperd_client::{note, warn_if_stale};
 use gossiperd_process::output::print;
 use reqwest::{Method, StatusCode};
+use rustix::fs::{FileType, fstat};
 
 use super::advice::{Repeat, connection_flags, flag, may_print, repeat_with_key, write_flags};
 use super::applied::{self, Waiter, Written};
@@ -104,16 +105,15 @@ fn read_value() -> Result<Vec<u8>, Failure> {
         return Err(format!("the value has more than {PAYLOAD_MAX} bytes").into());
     }
     if value.is_empty() {
-        note(
-            "warning: stdin is empty, so the key gets an empty value. `gossiperd restore` undoes that. \
-             If you mean it, pass '' as the value",
-        );
+        return Err("nothing is changed, because stdin is empty. Has the command before this one failed, or is a variable unset? \
+                    To store an empty value, pass '' as the value"
+            .into());
     }
-    if is_word_with_line_break(&value) {
-        note(
-            "warning: the value ends with a line break, so it differs from the word alone. To leave \
-             that out, pass the value as an argument",
-        );
+    if is_word_with_line_break(&value) && !is_stdin_a_file() {
+        return Err("nothing is changed, because stdin is at most one word and a line break, as from `echo`, and programs would get \
+                    the line break, too. Pass the word as an argument, or pipe it from `printf %s`. To keep the line break, \
+                    redirect a file with <"
+            .into());
     }
     if byte_order_mark(&value).is_some() {
         note(
@@ -124,10 +124,14 @@ fn read_value() -> Result<Vec<u8>, Failure> {
     Ok(value)
 }
 
-/// Whether this looks like the output of `echo off`, and not like a file.
+/// Whether this looks like the output of `echo off`, or of `echo "$UNSET"`.
 fn is_word_with_line_break(value: &[u8]) -> bool {
     let word = value.strip_suffix(b"\n").map(|line| line.strip_suffix(b"\r").unwrap_or(line));
-    word.is_some_and(|word| !word.is_empty() && word.iter().all(u8::is_ascii_alphanumeric))
+    word.is_some_and(|word| word.iter().all(u8::is_ascii_alphanumeric))
+}
+
+fn is_stdin_a_file() -> bool {
+    fstat(io::stdin()).is_ok_and(|file| FileType::from_raw_mode(file.st_mode).is_file())
 }
 
 /// `gossiperd remove`.

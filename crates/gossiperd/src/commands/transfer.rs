@@ -79,6 +79,11 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
         return Err(unchanged("the file and --base can't both be stdin".into()));
     }
     let (file, base) = (read(path)?, args.base.as_deref().map(read).transpose()?);
+    if file.entries().is_empty() {
+        let reason = "the input has no keys. Has its export failed, or is the exported topic empty? A script that \
+                      expects empty topics can skip the import with `test -s FILE`";
+        return Err(unchanged(reason.into()));
+    }
     import_keys(args, file, base, |_| false, |_| Ok(())).await
 }
 
@@ -173,9 +178,7 @@ pub(super) async fn import_keys(
         let written = store(&node, &args, writes, earlier, &plan, description).await?;
         awaited.extend(written.into_iter().map(|it| (it.key.clone(), it)));
     }
-    if file.entries().is_empty() {
-        note("the file has no keys; has its export failed?");
-    } else if base.is_some() && listed.is_empty() && removed == 0 {
+    if base.is_some() && listed.is_empty() && removed == 0 {
         note(
             "the file has no edits: --base names the export as it was before them, and removals need --prune",
         );

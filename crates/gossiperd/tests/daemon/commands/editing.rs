@@ -279,20 +279,50 @@ fn files_of_other_tools_get_advice_that_leads_to_the_right_values() {
 }
 
 #[test]
-fn set_warns_of_a_value_that_is_likely_an_accident() {
+fn set_refuses_a_pipe_that_is_likely_an_accident() {
     let shell = Shell::new();
-    for (command, input, warning) in [
-        ("set t k", "", Some("stdin is empty")),
-        ("set t k", "off\n", Some("ends with a line break")),
-        ("set t k", "listen 80;\n", None),
-        ("set t k ", "", None),
-    ] {
+    shell.ok("set t k on");
+    for (input, advice) in
+        [("", "pass ''"), ("off\n", "printf %s"), ("off\r\n", "printf %s"), ("\n", "printf %s")]
+    {
+        let output = shell.run("set t k", input);
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(stderr(&output).contains(advice), "{output:?}");
+        assert_eq!(shell.ok("get t k"), "on");
+    }
+    for (command, input) in [("set t k", "off"), ("set t k", "listen 80;\n"), ("set t k ", "")] {
         let output = shell.run(command, input);
-        assert!(output.status.success(), "{output:?}");
-        assert!(
-            warning.map_or(output.stderr.is_empty(), |it| stderr(&output).contains(it)),
-            "{output:?}"
-        );
+        assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
         assert_eq!(shell.run("get t k", "").stdout, input.as_bytes());
     }
+}
+
+#[test]
+fn a_redirected_file_keeps_its_bytes_unless_it_is_empty() {
+    let shell = Shell::new();
+    for (text, code) in [("7\n", 0), ("", 1)] {
+        shell.cluster.write("file", text);
+        let mut command = Command::new(GOSSIPERD);
+        command.args(["set", "t", "k", "--url", &shell.node.api.url()]);
+        let output =
+            command.stdin(std::fs::File::open(shell.cluster.path("file")).unwrap()).output();
+        assert_eq!(output.unwrap().status.code(), Some(code));
+        assert_eq!(shell.run("get t k", "").stdout, b"7\n");
+    }
+}
+
+#[test]
+fn an_import_without_keys_fails_but_its_base_may_be_empty() {
+    let shell = Shell::new();
+    shell.cluster.write("empty", "");
+    let empty = shell.cluster.path("empty");
+    for (command, input) in
+        [("import t", ""), ("import t", "\n"), (&format!("import t {empty}"), "")]
+    {
+        let output = shell.run(command, input);
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(stderr(&output).contains("the input has no keys"), "{output:?}");
+    }
+    shell.with(&format!("import t --base {empty}"), r#"{"key":"k","payload":"v"}"#);
+    assert_eq!(shell.ok("keys t"), "k=v");
 }
