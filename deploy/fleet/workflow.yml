@@ -11,7 +11,7 @@ on:
         type: boolean
         default: false
       overwrite:
-        description: Overwrite a rollback or a hotfix. First read the difference that the failed job shows.
+        description: Overwrite a rollback or a hotfix. First read the difference, as the failed job describes.
         type: boolean
         default: false
 

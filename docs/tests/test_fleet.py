@@ -193,7 +193,7 @@ def test_nginx_stays_rid_of_a_harmful_deploy_that_two_good_ones_have_followed(fl
 
     for page, text in [("shop", "good"), ("shop", "harmful"), ("blog", "new"), ("help", "new")]:
         commit(page, text)
-        fleet.job()
+        assert "location" not in fleet.job()
     go_back = f"{EXAMPLE}/upload-commit HEAD~3"
     assert "harmful" in fleet.run(f"cd origin; echo n | {go_back}", code=1)
     assert served("shop") == {"harmful"}
@@ -203,7 +203,9 @@ def test_nginx_stays_rid_of_a_harmful_deploy_that_two_good_ones_have_followed(fl
     assert "override" not in fleet.run("gossiperd keys nginx")
 
     fleet.commit("typo", "README.md")
-    assert "+location /shop { return 200 harmful; }" in fleet.refused_job()
+    log = fleet.refused_job()
+    assert "would change these files:\n  blog.conf\n  help.conf\n  shop.conf\n" in log
+    assert "location" not in log
     commit("blog", "newer")
     fleet.refused_job()
     fleet.refused_job("--repeat")

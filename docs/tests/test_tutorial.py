@@ -65,6 +65,9 @@ def type_page(page, shell, address):
         if command == "gossiperd members":
             # Only a terminal gets the table.
             command = f"script -qc '{command}' /dev/null </dev/null | tr -d '\\r' | head -n 6"
+        elif command.startswith("gossiperd import"):
+            # Only a terminal gets the values.
+            command = f"script -qc '{command} 2>/dev/null' /dev/null </dev/null | tr -d '\\r'"
         is_endless = lines[-1:] == ["^C"]
         if is_endless:
             lines.pop()

@@ -102,7 +102,7 @@ pub(crate) enum Command {
     Rollout(RolloutArgs),
     /// Roll a topic back to the newest other revision that all stages passed
     ///
-    /// It shows the diff, and asks for confirmation. It skips revisions that someone has undone.
+    /// It shows the changes, on a terminal as a diff, and asks for confirmation. It skips revisions that someone has undone.
     Rollback(RollbackArgs),
     /// Let a topic's present values pass all stages of its `sync` agents at once
     ///

@@ -20,6 +20,7 @@ mod rollback;
 mod rollout;
 mod state;
 mod subscribe;
+mod summary;
 mod transfer;
 mod upload;
 mod watch;

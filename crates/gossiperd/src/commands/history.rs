@@ -1,5 +1,6 @@
 //! `gossiperd history` and `gossiperd restore`.
 
+use std::io;
 use std::ops::ControlFlow;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -16,6 +17,7 @@ use super::advice::{Repeat, write_flags};
 use super::applied::{self, Waiter, Written};
 use super::format::Format;
 use super::progress::if_interrupted;
+use super::summary::Detail;
 use super::{confirm, diff, warn_if_pattern, writer};
 use crate::Failure;
 use crate::cli::{HistoryArgs, KeyArgs, RestoreArgs};
@@ -177,7 +179,7 @@ pub(crate) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
         return Err("that change has removed the key: use `gossiperd remove`".into());
     }
     let value = earlier.bytes()?;
-    let shown = preview(&value);
+    let shown = Detail::Previews.at_most_for(&io::stderr()).value(&value);
     let write = Write {
         value: Some(value),
         lifetime: earlier.lifetime(),

@@ -21,7 +21,8 @@ use super::advice::{Repeat, flag, write_flags};
 use super::applied::{self, Waiter, Written};
 use super::batches::{Earlier, Job, PARTIAL_ROLLOUT};
 use super::progress::{Progress, if_interrupted};
-use super::transfer::{describe, fetch};
+use super::summary::Detail;
+use super::transfer::fetch;
 use super::{warn_if_isolated, warn_if_pattern, writer};
 use crate::Failure;
 use crate::cli::{ReachArgs, RollbackArgs};
@@ -108,7 +109,9 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     let removals = present.keys().filter(|key| !wanted.contains_key(*key));
     let removals = Vec::from_iter(removals.map(|key| ImportStep::Remove(key.as_str().into())));
     let before = HashMap::from_iter(present.iter().map(|(key, it)| (&**key, it)));
-    values.iter().chain(&removals).try_for_each(|step| print(describe(step, &before, true)))?;
+    let detail =
+        if args.dry_run { Detail::Diffs } else { Detail::Diffs.at_most_for(&io::stdout()) };
+    values.iter().chain(&removals).try_for_each(|step| print(detail.step(step, &before)))?;
 
     if target == overview.revision {
         return confirm_present(&node, &args, &target).await;

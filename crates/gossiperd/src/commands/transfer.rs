@@ -18,9 +18,9 @@ use super::applied::{self, Waiter, Written, repeats};
 use super::batches::{Earlier, Job, PARTIAL_ROLLOUT};
 use super::edits::Base;
 use super::format::Format;
-use super::history::preview;
 use super::progress::{Progress, if_interrupted};
-use super::{diff, warn_if_pattern, writer};
+use super::summary::{Detail, totals};
+use super::{warn_if_pattern, writer};
 use crate::Failure;
 use crate::cli::{ExportArgs, ImportArgs};
 
@@ -171,7 +171,12 @@ pub(super) async fn import_keys(
         writes.push(Write { condition, ..write });
     }
     repeats::announce(&repeated, args.dry_run);
-    let description = |step: &ImportStep| describe(step, &before, args.diff);
+    let detail = match (args.diff, args.dry_run) {
+        (true, _) => Detail::Diffs,
+        (false, true) => Detail::Previews,
+        (false, false) => Detail::Previews.at_most_for(&io::stdout()),
+    };
+    let description = |step: &ImportStep| detail.step(step, &before);
     if args.dry_run {
         plan.steps.iter().try_for_each(|step| print(description(step)))?;
     } else {
@@ -187,7 +192,7 @@ pub(super) async fn import_keys(
         let keys = gossiperd_api::some_of(left.iter().map(|key| format!("{key:?}")));
         note(&format!("these keys differ from the file, but weren't edited, so they stay: {keys}"));
     }
-    note(&summary(&plan, args.dry_run));
+    note(&totals(&plan, args.dry_run));
     let waiter = waiter.filter(|_| !args.dry_run);
     let has_waited = waiter.is_some();
     let outcome = applied::wait(waiter, awaited.values().cloned().collect()).await;
@@ -281,51 +286,4 @@ fn write<'a>(args: &'a ImportArgs, step: &'a ImportStep) -> Result<Write<'a>, Fa
         return Err(format!("the value of {key:?} has more than {PAYLOAD_MAX} bytes").into());
     }
     Ok(Write { value: Some(entry.value.to_vec()), lifetime: entry.lifetime, ..write })
-}
-
-pub(super) fn describe(
-    step: &ImportStep,
-    before: &HashMap<&str, &ExportEntry>,
-    has_diff: bool,
-) -> String {
-    let name = |key| Format::Terminal.name(key);
-    let value = |entry: &ExportEntry| match entry.lifetime {
-        Some(ttl) => format!("{} (TTL {})", preview(&entry.value), humantime::format_duration(ttl)),
-        None => preview(&entry.value),
-    };
-    let old = |key: &str| before.get(key).map_or("(damaged)".into(), |entry| value(entry));
-    let heading = match step {
-        ImportStep::Add(entry) => format!("+ {}: {}", name(&entry.key), value(entry)),
-        ImportStep::Change(entry) => {
-            format!("~ {}: {} -> {}", name(&entry.key), old(&entry.key), value(entry))
-        }
-        ImportStep::Remove(key) => format!("- {}: {}", name(key), old(key)),
-    };
-    if !has_diff {
-        return heading;
-    }
-    let (key, new) = match step {
-        ImportStep::Add(entry) | ImportStep::Change(entry) => (&entry.key, &*entry.value),
-        ImportStep::Remove(key) => (key, &[][..]),
-    };
-    heading + &diff::indented(before.get(&**key).map_or(&[], |entry| &entry.value), new)
-}
-
-fn summary(plan: &ImportPlan, is_dry_run: bool) -> String {
-    let (mut added, mut changed, mut removed) = (0, 0, 0);
-    for step in &plan.steps {
-        match step {
-            ImportStep::Add(_) => added += 1,
-            ImportStep::Change(_) => changed += 1,
-            ImportStep::Remove(_) => removed += 1,
-        }
-    }
-    let unchanged = plan.unchanged;
-    if is_dry_run {
-        format!(
-            "dry run: {added} to add, {changed} to change, {removed} to remove, {unchanged} unchanged"
-        )
-    } else {
-        format!("{added} added, {changed} changed, {removed} removed, {unchanged} unchanged")
-    }
 }

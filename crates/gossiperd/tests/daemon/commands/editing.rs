@@ -132,7 +132,10 @@ fn an_import_makes_a_topic_match_an_export() {
     let path = shell.cluster.path("keys.jsonl");
     std::fs::write(&path, Vec::from_iter(windows.encode_utf16().flat_map(u16::to_le_bytes)))
         .unwrap();
-    assert_eq!(shell.ok(&format!("import to {path}")), plan);
+    assert_eq!(
+        shell.ok(&format!("import to {path}")),
+        "+ logo: (2 bytes)\n~ mode: (3 bytes) -> (2 bytes)\n+ ttl: (1 byte) (TTL 1h)"
+    );
     assert_eq!(shell.ok("get to extra"), "v");
     shell.with("import to --prune", shell.ok("keys from --json"));
     assert_eq!(shell.ok("export to"), file);
@@ -222,7 +225,10 @@ fn an_import_with_a_base_changes_only_what_was_edited() {
         shell.ok(command);
     }
     let command = format!("import t --base {path} --prune");
-    assert_eq!(shell.with(&command, &file), "~ edited: on -> new\n+ added: new\n- dropped: on");
+    assert_eq!(
+        shell.with(&command, &file),
+        "~ edited: (2 bytes) -> (3 bytes)\n+ added: (3 bytes)\n- dropped: (2 bytes)"
+    );
     assert_eq!(shell.ok("keys t"), "added=new\nedited=new\nheld=on\nkill=off\nother=on");
     let again = shell.run(&command, &file);
     assert!(again.status.success() && again.stdout.is_empty(), "{again:?}");

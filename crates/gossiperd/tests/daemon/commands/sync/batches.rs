@@ -200,8 +200,8 @@ fn each_job_passes_an_old_node_a_size_limit_and_a_slow_link_with_any_key() {
             false => Reaction::Forward,
         });
 
-        let (plan, _) = ok("import t --prune --dry-run", &url, &file(&new, "2"));
-        let (printed, notes) = ok("import t --prune", &url, &file(&new, "2"));
+        let (plan, _) = ok("import t --prune --diff --dry-run", &url, &file(&new, "2"));
+        let (printed, notes) = ok("import t --prune --diff", &url, &file(&new, "2"));
         assert_eq!((printed, export(&node)), (plan, file(&new, "2")));
         assert_eq!(notes.matches("agents can apply a part").count(), 1, "{notes}");
         let log = node.api.get("/v1/topics/t/messages?limit=1000");

@@ -103,7 +103,7 @@ fn the_person_on_call_sees_what_holds_a_change_and_returns_the_topic() {
     wait_until_good(&node);
 
     canary.kill();
-    assert_eq!(stdout(&["rollback", "t", "--yes", &url], "")[0], "- \"block list\": urgent");
+    assert_eq!(stdout(&["rollback", "t", "--yes", &url], "")[0], "- \"block list\": (6 bytes)");
     assert!(error_of(&["rollback", "t", "--yes", &url]).contains("keeps no other revision"));
     fleet.wait_for_file("block list", None);
     // The dead canary's heartbeat still vouches for the undone revision.
@@ -203,7 +203,8 @@ fn two_good_revisions_outlast_the_retention_and_their_node_but_not_their_topic()
     let (url, token) =
         (format!("--url={}", api.url()), format!("--token-file={}", cluster.path("mine")));
     stdout(&["restore", "t", "site", &url, &token], "");
-    assert_eq!(stdout(&["rollback", "t", "--yes", &url, &token], "")[0], "~ site: 3 -> 2");
+    stdout(&["rollback", "t", "--yes", &url, &token], "");
+    assert_eq!(stdout(&["get", "t", "site", &url, &token], ""), ["2"]);
     assert_eq!(api.get("/v1/topics/t/revisions")["revisions"].as_array().unwrap().len(), 2);
     api.expect(200, "DELETE /v1/topics/t", "");
     api.expect(404, &files(&ids[1]), "");
@@ -249,7 +250,7 @@ fn an_interrupted_rollback_is_finished_by_naming_its_revision() {
     assert!(error_of(&["rollback", "t", "--to=x", &url]).contains(&good[..8]));
     assert_eq!(
         stdout(&["rollback", "t", "--yes", "--to", &good[..8], &url], "")[0],
-        "~ b: bad -> good"
+        "~ b: (3 bytes) -> (4 bytes)"
     );
 }
 

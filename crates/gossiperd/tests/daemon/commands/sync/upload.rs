@@ -47,7 +47,7 @@ fn an_upload_takes_only_regular_files_and_removes_only_with_prune() {
     assert_eq!(keys(), before);
     assert_eq!(with(&[]).len(), 2);
     assert_eq!(run(&["get", "t", "binary", &url], "").stdout, [0xff, 0]);
-    assert_eq!(with(&["--prune"]), ["- gone: old"]);
+    assert_eq!(with(&["--prune"]), ["- gone: (3 bytes)"]);
     assert_eq!(keys(), [".hidden", "binary", "sites/a.conf", "socket/inside"]);
     assert_eq!(with(&["--prefix=v2/", "--prune"]).len(), 2);
 
@@ -126,7 +126,52 @@ fn only_an_upload_with_repeat_tries_its_rejected_values_and_removals_again() {
     assert_eq!(node.api.payloads("t").len(), count);
 }
 
+/// Runs a command that must succeed in a terminal, and returns the screen.
+fn screen(script: &Path, arguments: &[&str]) -> String {
+    let line = shlex::try_join([GOSSIPERD].iter().chain(arguments).copied()).unwrap();
+    let output = Command::new(script).args(["-qec", &line, "/dev/null"]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs util-linux")]
+fn a_summary_has_values_only_on_a_terminal_or_on_request() {
+    let Some(script) = skip::find_program(&["script"]) else { return };
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    let (url, folder, file) =
+        (format!("--url={}", node.api.url()), cluster.path("source"), cluster.path("file"));
+    let log = |arguments: &[&str]| {
+        let output = run(arguments, "");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    fs::create_dir(&folder).unwrap();
+    cluster.write("source/env", "SECRET-1");
+    cluster.write("file", r#"{"key":"env","payload":"SECRET-1"}"#);
+    set(&node, "env", "SECRET-1");
+    revisions::prove(&node);
+    for (command, requests) in [
+        (&["upload", "t", &folder, &url][..], &["--dry-run"][..]),
+        (&["import", "t", &file, &url], &["--dry-run", "--diff"]),
+        (&["rollback", "t", "--yes", &url], &["--dry-run"]),
+        (&["restore", "t", "env", &url], &[]),
+    ] {
+        set(&node, "env", "SECRET-22");
+        let text = log(command);
+        assert!(text.contains("(8 bytes)") && !text.contains("SECRET"), "{text}");
+        set(&node, "env", "SECRET-22");
+        assert!(screen(&script, command).contains("SECRET-1"), "{command:?}");
+        for flag in requests {
+            set(&node, "env", "SECRET-22");
+            assert!(log(&[command, &[flag]].concat()).contains("SECRET-22 -> SECRET-1"), "{flag}");
+        }
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs util-linux")]
 fn no_diff_or_list_of_changes_shows_a_private_key_but_get_and_export_do() {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
@@ -134,11 +179,8 @@ fn no_diff_or_list_of_changes_shows_a_private_key_but_get_and_export_do() {
     let pem = |number| {
         format!("-----BEGIN PRIVATE KEY-----\nSECRET{number}\n-----END PRIVATE KEY-----\n")
     };
-    let printed = |arguments: &[&str]| {
-        let output = run(&[arguments, &[&url]].concat(), "");
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
-    };
+    let Some(script) = skip::find_program(&["script"]) else { return };
+    let printed = |arguments: &[&str]| screen(&script, &[arguments, &[&url]].concat());
     set(&node, "site", &pem(1));
     revisions::prove(&node);
     fs::create_dir(&folder).unwrap();

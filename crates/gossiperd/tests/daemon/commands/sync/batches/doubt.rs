@@ -88,7 +88,7 @@ fn a_job_keeps_the_doubt_of_any_single_write() {
         );
     let output = attempt("import t", &url, &file(&numbered("", 3), "1"));
     assert_doubt("import", &output);
-    assert_eq!(output.stdout, b"+ 002: 1\n");
+    assert_eq!(output.stdout, b"+ 002: (1 byte)\n");
 }
 
 #[test]
