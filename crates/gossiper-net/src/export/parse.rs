@@ -15,7 +15,8 @@ use crate::topic::check_key;
 
 pub(super) const KEY_RULE: &str = "must have 1 to 1,024 bytes, and no NUL character";
 const FORM: &str = r#"write one object per key, like {"key":"mode","payload":"on"}"#;
-const FROM_CONSUL: &str = "Consul exports its values as base64, so convert them with jq '.[] | {key, payload_base64: .value}'";
+/// Consul exports a folder as an empty key that ends with a slash, which no agent can write.
+const FROM_CONSUL: &str = r#"Consul exports its values as base64, so convert them with jq '.[] | select(.key | endswith("/") | not) | {key, payload_base64: .value}'"#;
 /// The other fields in a list of keys, so that `gossiperd keys --json` can be imported.
 const IGNORED: [&str; 8] =
     ["id", "version", "time_ms", "publisher", "author", "expires_in_ms", "topic", "request"];

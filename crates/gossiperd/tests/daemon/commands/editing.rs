@@ -285,6 +285,20 @@ fn files_of_other_tools_get_advice_that_leads_to_the_right_values() {
 }
 
 #[test]
+fn the_advice_for_an_export_of_consul_leaves_out_its_folders() {
+    let Some(jq) = skip::find_program(&["jq"]) else { return };
+    let shell = Shell::new();
+    let export =
+        r#"[{"key":"app/","flags":0,"value":""},{"key":"app/k","flags":0,"value":"b2Zm"}]"#;
+    shell.cluster.write("consul.json", export);
+    let refusal = shell.run("import t", export);
+    let filter = stderr(&refusal).split('\'').nth(1).unwrap();
+    let converted = Command::new(jq).args([filter, &shell.cluster.path("consul.json")]).output();
+    shell.with("import t", converted.unwrap().stdout);
+    assert_eq!(shell.ok("keys t"), "app/k=off");
+}
+
+#[test]
 fn set_refuses_a_pipe_that_is_likely_an_accident() {
     let shell = Shell::new();
     shell.ok("set t k on");
