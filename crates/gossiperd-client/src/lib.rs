@@ -59,11 +59,10 @@ pub fn is_hopeless(error: &Failure) -> bool {
 /// Warns if the node that has answered last may lack changes. It warns once, until that node has caught up.
 pub fn warn_if_stale(node: &Remote) {
     let origin = node.origin();
-    match node.status().filter(|status| !status.is_caught_up()) {
-        Some(status) => notes::warn_once(
-            &origin,
-            &format!("warning: this may be stale, because {origin} is {status}"),
-        ),
+    match node.staleness() {
+        Some(staleness) => {
+            notes::warn_once(&origin, &format!("warning: this may be stale, because {staleness}"));
+        }
         None => notes::end_warning(&origin),
     }
 }

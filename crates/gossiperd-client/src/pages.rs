@@ -32,15 +32,21 @@ pub struct KeyList<'a> {
     wants_tombstones: bool,
     /// `None` once a node has turned out to be too old to list them.
     tombstones: Option<Vec<StoredChange>>,
+    staleness: Option<String>,
 }
 
 impl<'a> KeyList<'a> {
     pub fn new(node: &'a Remote, topic: &'a str, wants_tombstones: bool) -> Self {
-        Self { node, topic, wants_tombstones, tombstones: Some(Vec::new()) }
+        Self { node, topic, wants_tombstones, tombstones: Some(Vec::new()), staleness: None }
     }
 
     pub fn topic(&self) -> &'a str {
         self.topic
+    }
+
+    /// Describes a node that wasn't current when it sent one of the pages.
+    pub fn staleness(&self) -> Option<String> {
+        self.staleness.clone()
     }
 
     /// The wanted tombstones of all pages, unless a node was too old to list them.
@@ -95,6 +101,7 @@ impl<'a> KeyList<'a> {
             let request = self.node.request(Method::GET, &["v1", "topics", self.topic, "keys"])?;
             match self.node.call::<Keys>(request.query(&query)).await {
                 Ok(mut page) => {
+                    self.staleness = self.staleness.take().or_else(|| self.node.staleness());
                     if let Some(tombstones) = &mut self.tombstones {
                         tombstones.append(&mut page.tombstones);
                     }

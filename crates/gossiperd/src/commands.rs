@@ -18,6 +18,7 @@ mod release;
 mod republish;
 mod rollback;
 mod rollout;
+mod stale;
 mod state;
 mod subscribe;
 mod summary;

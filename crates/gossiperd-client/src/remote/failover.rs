@@ -26,6 +26,8 @@ const HEDGE_AFTER: Duration = Duration::from_secs(1);
 const ALIVE_FOR: Duration = Duration::from_secs(1);
 /// How often a stream at a stale node looks for a better one. A healthy node catches up in less time.
 const LOOKOUT_PERIOD: Duration = Duration::from_secs(1);
+/// How often a command that waits for a current node asks the nodes.
+const STATUS_PERIOD: Duration = Duration::from_millis(250);
 /// A load balancer that has shown a current node may give the next connections to stale ones.
 const BLIND_TRIES: u8 = 3;
 
@@ -67,6 +69,12 @@ impl Remote {
     /// The status in the last answer.
     pub fn status(&self) -> Option<Status> {
         Status::of_headers(&lock(&self.choice).answer.as_ref()?.headers)
+    }
+
+    /// Describes the node that has answered last, if it may lack changes.
+    pub fn staleness(&self) -> Option<String> {
+        let status = self.status().filter(|status| !status.is_caught_up())?;
+        Some(format!("{} is {status}", self.origin()))
     }
 
     /// The chosen node has failed, so the next request begins with another one.
@@ -245,12 +253,7 @@ impl Remote {
             if self.take_blind_try() {
                 return;
             }
-            let round = || async {
-                let (probe, mut others) = (self.probe().ok()?, others.clone());
-                self.race(&mut others, &probe, Rank::Current, rank_of, &mut Misses::default()).await
-            };
-            if let Some(answer) = self.first_round(round).await
-                && rank_of(&answer) == Rank::Current
+            if let Some(answer) = self.current_among(&others).await
                 && (self.has_several_nodes() || is_caught_up_with_others(&answer))
             {
                 self.choose(&answer);
@@ -258,6 +261,24 @@ impl Remote {
                 return;
             }
         }
+    }
+
+    /// Waits until any node is current, and chooses it.
+    pub async fn until_current(&self) {
+        loop {
+            sleep(STATUS_PERIOD).await;
+            if let Some(answer) = self.current_among(&self.order()).await {
+                return self.choose(&answer);
+            }
+        }
+    }
+
+    async fn current_among(&self, nodes: &[usize]) -> Option<Answer> {
+        let round = || async {
+            let (probe, mut nodes) = (self.probe().ok()?, nodes.to_vec());
+            self.race(&mut nodes, &probe, Rank::Current, rank_of, &mut Misses::default()).await
+        };
+        self.first_round(round).await.filter(|answer| rank_of(answer) == Rank::Current)
     }
 
     fn take_blind_try(&self) -> bool {

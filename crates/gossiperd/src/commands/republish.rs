@@ -91,8 +91,8 @@ async fn topics_with_keys(node: &Remote) -> Result<Vec<String>, Failure> {
     each_topic(node, collect).await?;
     // No URL can carry these names, so they stop the command. That must not keep it from the other topics.
     names.sort_by_key(|name| matches!(name.as_str(), "." | ".."));
-    match node.status().filter(|status| !status.is_caught_up()) {
-        Some(status) => Err(not_caught_up(&format!("{} is {status}", node.origin()))),
+    match node.staleness() {
+        Some(staleness) => Err(not_caught_up(&staleness)),
         None => Ok(names),
     }
 }

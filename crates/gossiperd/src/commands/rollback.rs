@@ -23,7 +23,7 @@ use super::batches::{Earlier, Job, PARTIAL_ROLLOUT};
 use super::progress::{Progress, if_interrupted};
 use super::summary::Detail;
 use super::transfer::fetch;
-use super::{warn_if_isolated, warn_if_pattern, writer};
+use super::{stale, warn_if_isolated, warn_if_pattern, writer};
 use crate::Failure;
 use crate::cli::{ReachArgs, RollbackArgs};
 
@@ -80,7 +80,14 @@ async fn read(node: &Remote, topic: &str, revision: &SetId) -> Result<Present, F
 pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     warn_if_pattern(&args.topic);
     let (node, topic) = (writer(&args.client, args.reach)?, &*args.topic);
-    let overview = fetch_overview(&node, topic).await?;
+    let read_overview = async || {
+        let overview = fetch_overview(&node, topic).await?;
+        Ok((overview, node.staleness().filter(|_| !args.dry_run)))
+    };
+    let (overview, staleness) =
+        stale::read_at_current_node(&node, read_overview, |(_, staleness)| staleness.clone())
+            .await?;
+    let unconfirmed = |written| staleness.as_ref().map(|it| stale::unconfirmed(it, written));
     let chosen = match &args.to {
         Some(digits) => Some(find_revision(&node, topic, digits).await?),
         None => overview.rollback,
@@ -114,7 +121,7 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     values.iter().chain(&removals).try_for_each(|step| print(detail.step(step, &before)))?;
 
     if target == overview.revision {
-        return confirm_present(&node, &args, &target).await;
+        return stale::conclude(unconfirmed(0), confirm_present(&node, &args, &target).await);
     }
     let way =
         format!("{topic:?} from the revision {} to {}", overview.revision.short(), target.short());
@@ -151,7 +158,9 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     warn_if_isolated(&node);
     note(&format!("returned {way}"));
     let repeat = Repeat(args.to.is_none().then_some(repeat));
-    applied::wait(waiter, written).await.map_err(|error| repeat.after_write(error))
+    let unconfirmed = unconfirmed(written.len());
+    let outcome = stale::conclude(unconfirmed, applied::wait(waiter, written).await);
+    outcome.map_err(|error| repeat.after_write(error))
 }
 
 /// The topic has the revision already, as after a run whose wait has failed. The nodes and the agents must still get it.

@@ -10,7 +10,7 @@ use gossiperd_api::rollout::Holds;
 use gossiperd_api::{KeyEntry, Message, PAYLOAD_MAX};
 use gossiperd_client::note;
 use gossiperd_client::pages::KeyList;
-use gossiperd_client::remote::Remote;
+use gossiperd_client::remote::{Remote, add_advice};
 use gossiperd_client::write::{Condition, Write};
 use gossiperd_process::output::{check_close, print};
 
@@ -20,7 +20,7 @@ use super::edits::Base;
 use super::format::Format;
 use super::progress::{Progress, if_interrupted};
 use super::summary::{Detail, totals};
-use super::{warn_if_pattern, writer};
+use super::{stale, warn_if_pattern, writer};
 use crate::Failure;
 use crate::cli::{ExportArgs, ImportArgs};
 
@@ -61,7 +61,7 @@ pub(crate) async fn export(args: ExportArgs) -> Result<(), Failure> {
         return Err(format!("nothing was exported, because {key:?} is damaged: {advice}").into());
     }
     if export.entries().is_empty() {
-        if node.status().is_some_and(|status| !status.is_caught_up()) {
+        if list.staleness().is_some() {
             let reason = "the node has no such keys, but it isn't current: export at another node";
             return Err(format!("nothing was exported, because {reason}").into());
         }
@@ -87,6 +87,44 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
     import_keys(args, file, base, |_| false, |_| Ok(())).await
 }
 
+/// The topic before an import.
+struct Present<'a> {
+    list: KeyList<'a>,
+    values: Export,
+    damaged: Vec<String>,
+    /// The conditions under which the values are unchanged.
+    ids: HashMap<String, Condition>,
+    /// The changes of the listed keys, for `--wait-applied`. Unchanged keys count, too: otherwise, a second import of a rejected
+    /// file would succeed.
+    awaited: HashMap<String, Written>,
+    /// The same changes, for `--reach` and `--zones`.
+    earlier: Earlier,
+}
+
+impl<'a> Present<'a> {
+    async fn read(
+        node: &'a Remote,
+        args: &'a ImportArgs,
+        listed: &HashSet<&str>,
+    ) -> Result<Self, Failure> {
+        let (mut awaited, mut ids, mut earlier) =
+            (HashMap::new(), HashMap::new(), Earlier::default());
+        let needs_proof = args.reach.needs_proof() && !args.dry_run;
+        let visit = |key: &str, entry: &Message| {
+            ids.extend(entry.id.parse().map(|id| (key.to_owned(), Condition::Matches(id))));
+            if listed.contains(key) {
+                awaited.insert(key.to_owned(), Written::present(entry));
+                if needs_proof {
+                    earlier.add_value(entry);
+                }
+            }
+        };
+        let mut list = KeyList::new(node, &args.topic, needs_proof && args.prune);
+        let (values, damaged) = fetch(&mut list, &args.prefix, visit).await?;
+        Ok(Self { list, values, damaged, ids, awaited, earlier })
+    }
+}
+
 /// The part that `upload` shares. `--prune` leaves the keys that are `spared`. `check_present` gets each
 /// key with the prefix that has a value, before anything is changed.
 pub(super) async fn import_keys(
@@ -101,31 +139,28 @@ pub(super) async fn import_keys(
     if_interrupted("interrupted before anything was changed");
     let base = base.as_ref().map(Base::new);
     let waiter = Waiter::open(&args.wait, &args.client, &args.topic).await?;
-    // Unchanged keys count, too: otherwise, a second import of a rejected file would succeed.
-    let (mut awaited, mut ids) = (HashMap::new(), HashMap::new());
-    let mut earlier = Earlier::default();
     let listed =
         file.entries().iter().filter(|it| base.as_ref().is_none_or(|base| base.is_edited(it)));
     let listed = HashSet::<&str>::from_iter(listed.map(|entry| &*entry.key));
-    let needs_proof = args.reach.needs_proof() && !args.dry_run;
-    let visit = |key: &str, entry: &Message| {
-        ids.extend(entry.id.parse().map(|id| (key.to_owned(), Condition::Matches(id))));
-        if listed.contains(key) {
-            awaited.insert(key.to_owned(), Written::present(entry));
-            if needs_proof {
-                earlier.add_value(entry);
-            }
-        }
+    let options = ImportOptions::default().prefix(&args.prefix).prune(args.prune);
+    let relies_on_node = |plan: &ImportPlan| !args.dry_run && (args.prune || plan.unchanged > 0);
+    let doubt = |present: &Present<'_>| {
+        let staleness = present.list.staleness()?;
+        let plan = file.plan(&present.values, &present.damaged, &options).ok()?;
+        // A stale node can also hide a conflict with the base, or show a false one.
+        (relies_on_node(&plan) || (base.is_some() && !args.dry_run)).then_some(staleness)
     };
-    let mut list = KeyList::new(&node, &args.topic, needs_proof && args.prune);
-    let (present, damaged) = fetch(&mut list, &args.prefix, visit).await?;
+    let read = async || Present::read(&node, &args, &listed).await;
+    let present = stale::read_at_current_node(&node, read, doubt).await;
+    let Present { list, values: present, damaged, ids, mut awaited, mut earlier } =
+        present.map_err(|error| add_advice(error, "Nothing was written"))?;
+    let staleness = list.staleness();
     let keys = present.entries().iter().map(|entry| &*entry.key);
     keys.chain(damaged.iter().map(String::as_str)).try_for_each(check_present)?;
     let in_file = HashSet::<&str>::from_iter(file.entries().iter().map(|entry| &*entry.key));
     earlier.add_tombstones(list.into_tombstones(), |key| {
         !in_file.contains(key) && !is_spared(key) && base.as_ref().is_none_or(|it| it.has(key))
     });
-    let options = ImportOptions::default().prefix(&args.prefix).prune(args.prune);
     let mut plan = file.plan(&present, &damaged, &options)?;
     plan.steps.retain(|step| !matches!(step, ImportStep::Remove(key) if is_spared(key)));
     let before = HashMap::from_iter(present.entries().iter().map(|entry| (&*entry.key, entry)));
@@ -193,6 +228,8 @@ pub(super) async fn import_keys(
         note(&format!("these keys differ from the file, but weren't edited, so they stay: {keys}"));
     }
     note(&totals(&plan, args.dry_run));
+    let staleness = staleness.filter(|_| relies_on_node(&plan));
+    let unconfirmed = staleness.map(|it| stale::unconfirmed(&it, plan.steps.len() + retries.len()));
     let waiter = waiter.filter(|_| !args.dry_run);
     let has_waited = waiter.is_some();
     let outcome = applied::wait(waiter, awaited.values().cloned().collect()).await;
@@ -206,7 +243,7 @@ pub(super) async fn import_keys(
             repeats::advise(&held, &values, &args);
         }
     }
-    outcome
+    stale::conclude(unconfirmed, outcome)
 }
 
 /// Makes the writes, and prints each step of the plan once it is stored. The other writes repeat held changes.

@@ -13,6 +13,7 @@ mod processes;
 mod released;
 mod revisions;
 mod stages;
+mod stale;
 mod together;
 mod unsafe_keys;
 mod upload;

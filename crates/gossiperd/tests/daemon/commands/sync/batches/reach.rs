@@ -60,12 +60,14 @@ fn check_all_commands(flag: &str, lose: fn(&mut Node), bring_back: fn(&mut Node)
     thread::scope(|scope| {
         for (line, ..) in &cases {
             scope.spawn(|| {
-                for run in ["first", "second"] {
-                    let output = attempt(line, &url, "");
+                for turn in ["first", "second"] {
+                    // Some commands first wait this long for a current node.
+                    let words = line.split(' ').chain(["--timeout=15s", "--url", &url]);
+                    let output = run(&Vec::from_iter(words), "");
                     let is_missed = ["stored, but not", "the rest may have newer values"]
                         .iter()
                         .any(|words| stderr(&output).contains(words));
-                    assert!(is_missed, "the {run} run of {}: {output:?}", line.as_str());
+                    assert!(is_missed, "the {turn} run of {}: {output:?}", line.as_str());
                     assert_eq!(output.status.code(), Some(1));
                 }
             });
