@@ -2,9 +2,10 @@
 
 use std::io::{self, ErrorKind, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use std::{future, thread};
 
-use rustix::event::{PollFd, PollFlags, poll};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{FileType, fstat};
 use rustix::io::{ioctl_fionread, retry_on_intr};
 use tokio::sync::oneshot;
@@ -35,11 +36,45 @@ pub fn written() -> u64 {
     WRITTEN.load(Ordering::Relaxed)
 }
 
-/// How many of the written bytes have arrived. The others are still in a pipe, and are lost if its
-/// consumer ends.
-pub fn arrived() -> u64 {
-    let in_pipe = if is(FileType::Fifo) { ioctl_fionread(io::stdout()).unwrap_or(0) } else { 0 };
-    written().saturating_sub(in_pipe)
+/// Stdout, where the kernel tells how far its consumer has read.
+#[derive(Clone, Copy)]
+pub struct Pipe(());
+
+impl Pipe {
+    /// Returns `None` unless stdout is a pipe on Linux.
+    pub fn of_stdout() -> Option<Self> {
+        let pipe = (cfg!(target_os = "linux") && is(FileType::Fifo)).then_some(Self(()))?;
+        // `poll` reports room for a page. In a pipe of one page, that means that the pipe is empty.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::pipe::fcntl_setpipe_size(io::stdout(), 1);
+        Some(pipe)
+    }
+
+    /// How many of the written bytes the consumer hasn't read yet.
+    pub fn unread(self) -> u64 {
+        ioctl_fionread(io::stdout()).unwrap_or(0)
+    }
+
+    /// Blocks until the consumer has read everything, but at most for `patience`. Returns whether the pipe is empty.
+    pub fn wait_until_empty(self, patience: Duration) -> Result<bool, Failure> {
+        let out = io::stdout();
+        let mut files = [PollFd::new(&out, PollFlags::OUT)];
+        let patience = Timespec::try_from(patience)?;
+        retry_on_intr(|| poll(&mut files, Some(&patience)))
+            .map_err(|error| failure(error.into()))?;
+        let events = files[0].revents();
+        if self.unread() == 0 {
+            return Ok(true);
+        }
+        if events.contains(PollFlags::ERR) {
+            return Err(failure(ErrorKind::BrokenPipe.into()));
+        }
+        // A pipe that had several pages of an earlier writer has kept its size.
+        if events.contains(PollFlags::OUT) {
+            thread::sleep(Duration::from_millis(1));
+        }
+        Ok(false)
+    }
 }
 
 /// If stdout is a file, waits until its contents are on disk.

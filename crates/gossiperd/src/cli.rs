@@ -274,8 +274,9 @@ pub(crate) struct SubscribeArgs {
 
     /// Read as this durable consumer, which resumes after its last acknowledged message
     ///
-    /// A message is acknowledged after it is printed, and has been read if stdout is a pipe. A new
-    /// reader begins with the history.
+    /// A message is acknowledged after it is printed. On Linux, a pipe gets one message at a time, which
+    /// is acknowledged once the next has been read, or if no other waits. A new reader begins with the
+    /// history.
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) reader: Option<String>,
 

@@ -20,7 +20,7 @@ use self::retries::Retries;
 use super::reader::Reader;
 use crate::Failure;
 
-/// A node sends a long position at least every 256 messages, unless members of version 0.2 are connected.
+/// A node sends a long position at least every 256 messages.
 const SHOWN_MAX: usize = 4_096;
 
 /// Makes the request for a stream, given the id of the last event.
@@ -45,8 +45,12 @@ pub(super) struct Follower<'a> {
     shown: HashSet<String>,
     /// When the first connection was lost since the last event.
     lost_at: Option<Instant>,
-    /// Everything is printed.
+    /// The id of the last message that a reader has shown.
+    last_shown: Option<String>,
     retries: Retries,
+    /// This connection has delivered the history.
+    is_live: bool,
+    /// Everything is printed.
     is_done: bool,
     /// Whether the last status has said so.
     is_isolated: bool,
@@ -65,6 +69,8 @@ impl<'a> Follower<'a> {
             shown: HashSet::new(),
             lost_at: None,
             retries: Retries::default(),
+            last_shown: None,
+            is_live: false,
             is_done: false,
             is_isolated: false,
         }
@@ -79,6 +85,12 @@ impl<'a> Follower<'a> {
         let mut signal = pin!(signals::delay_exit()?);
         let code = tokio::select! {
             result = self.until_closed(waits_for) => {
+                if let Some(reader) = &mut self.reader
+                    && result.as_ref().is_err_and(output::is_closed)
+                {
+                    // The consumer may have crashed on the last message that it has read, but has finished the others.
+                    _ = reader.acknowledge().await;
+                }
                 result?;
                 return self.acknowledge_last().await;
             }
@@ -97,7 +109,7 @@ impl<'a> Follower<'a> {
             closed = output::closed() => closed,
         };
         // A consumer may end as soon as it has read the last message.
-        if self.is_done && self.reader.as_mut().is_some_and(Reader::is_drained) {
+        if self.is_done && self.reader.as_ref().is_some_and(|reader| reader.unread() == 0) {
             return Ok(());
         }
         Err(closed)
@@ -122,6 +134,8 @@ impl<'a> Follower<'a> {
                 reader.drain().await?;
             }
             let Some(lost) = lost else { return Ok(()) };
+            self.reader.iter_mut().for_each(Reader::on_lost);
+            self.shown.extend(self.last_shown.take());
             stream = self.reconnect(lost, retry_at).await?;
         }
     }
@@ -138,6 +152,7 @@ impl<'a> Follower<'a> {
     /// Shows the events of one connection. Returns why it was lost, or `None` if `show` is done.
     async fn read(&mut self, stream: &mut Stream<'a>) -> Result<Option<String>, Failure> {
         self.retries.on_connected();
+        self.is_live = false;
         while !self.is_done {
             if let Some(reader) = &mut self.reader {
                 reader.tick().await?;
@@ -147,7 +162,7 @@ impl<'a> Follower<'a> {
                 None => Some(stream.next().await),
             };
             match item.transpose()? {
-                Some(Item::Event(event)) => self.handle(event)?,
+                Some(Item::Event(event)) => self.handle(event).await?,
                 Some(Item::Lost(reason)) => return Ok(Some(reason)),
                 Some(Item::Status(status)) => self.note_isolation(status.status),
                 Some(Item::Heartbeat) | None => {}
@@ -163,7 +178,7 @@ impl<'a> Follower<'a> {
         }
     }
 
-    fn handle(&mut self, block: Block) -> Result<(), Failure> {
+    async fn handle(&mut self, block: Block) -> Result<(), Failure> {
         // Only its own node accepts a short position, and even a single URL may be a load balancer.
         let keeps_last_id = self.shown.len() < SHOWN_MAX
             && self.last_id.as_ref().is_some_and(|it| it.contains('.'))
@@ -177,11 +192,20 @@ impl<'a> Follower<'a> {
                     self.shown.insert(message.id.clone());
                 }
                 is_repeated |= self.retries.is_repeat(message)?;
+                if let Some(reader) = &mut self.reader {
+                    reader.set_idle(false);
+                    reader.drain().await?;
+                    self.last_shown = Some(message.id.clone());
+                }
             }
             if !is_repeated {
                 self.is_done = (self.show)(event.as_ref(), name, data)?.is_break();
             }
             self.lost_at = None;
+            self.is_live |= matches!(event, Some(Event::Live {}));
+            if let Some(reader) = &mut self.reader {
+                reader.set_idle(self.is_live || self.is_done);
+            }
         }
         let Some(id) = block.id else { return Ok(()) };
         if let Some(reader) = &mut self.reader {
@@ -249,6 +273,7 @@ impl<'a> Follower<'a> {
 
     async fn acknowledge_last(&mut self) -> Result<(), Failure> {
         let Some(reader) = &mut self.reader else { return Ok(()) };
+        reader.on_end();
         let deadline = Instant::now() + self.node.timeout();
         while let Err(error) = reader.acknowledge().await {
             if is_final(&error) || Instant::now() >= deadline {

@@ -1,9 +1,10 @@
 //! `subscribe --reader` acknowledges what its consumer has got, and nothing else.
 
 use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::io::{self, PipeReader, Read as _};
 use std::process::{Command, Stdio};
 
+use rustix::io::ioctl_fionread;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::{
@@ -22,6 +23,13 @@ fn spawn(node: &Node, stdout: impl Into<Stdio>) -> Process {
 
 fn unacknowledged(node: &Node) -> Vec<String> {
     payloads(&node.api.get("/v1/topics/t/messages?reader=r"))
+}
+
+/// Takes all that the pipe has, as a buffered stdin does.
+fn read_once(pipe: &mut PipeReader) -> String {
+    let mut buffer = [0; 8192];
+    let length = pipe.read(&mut buffer).unwrap();
+    str::from_utf8(&buffer[..length]).unwrap().into()
 }
 
 #[test]
@@ -51,18 +59,60 @@ fn only_a_new_reader_skips_the_history() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "only Linux tells a writer what is left in a pipe")]
-fn messages_that_are_still_in_the_pipe_come_again() {
+fn a_message_is_acknowledged_once_the_next_has_been_read() {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
     node.api.expect(201, "POST /v1/topics/t/batch", "1\n2\n3\n4");
     let (mut consumer, pipe) = io::pipe().unwrap();
     let mut process = spawn(&node, pipe);
-    // This takes two messages, and a part of the third.
-    consumer.read_exact(&mut [0; 5]).unwrap();
+    for message in ["1\n", "2\n", "3\n"] {
+        assert_eq!(read_once(&mut consumer), message);
+    }
     wait_until("two are acknowledged", || unacknowledged(&node) == ["3", "4"]);
+    // The consumer crashes on the third message.
     drop(consumer);
     assert_eq!(process.0.wait().unwrap().code(), Some(1));
     assert_eq!(unacknowledged(&node), ["3", "4"]);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux tells a writer what is left in a pipe")]
+fn each_run_begins_with_the_message_on_which_its_consumer_has_crashed() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    node.api.expect(201, "POST /v1/topics/t/batch", "1\n2\n3\n4");
+    for read in [["1\n", "2\n"], ["2\n", "3\n"]] {
+        let (mut consumer, pipe) = io::pipe().unwrap();
+        let mut process = spawn(&node, pipe);
+        assert_eq!(read.map(|_| read_once(&mut consumer)), read);
+        drop(consumer);
+        assert_eq!(process.0.wait().unwrap().code(), Some(1));
+    }
+    // A message can be larger than the pipe.
+    let large = "x".repeat(1 << 20);
+    node.api.publish("t", &large);
+    assert!(subscribe(&node, &["--history"]) == ["3", "4", &large]);
+    assert!(unacknowledged(&node).is_empty());
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux tells a writer what is left in a pipe")]
+fn the_last_message_is_acknowledged_once_it_has_been_read() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let (mut consumer, pipe) = io::pipe().unwrap();
+    let mut process = spawn(&node, pipe);
+    node.api.publish("t", "1");
+    assert_eq!(read_once(&mut consumer), "1\n");
+    wait_until("it is acknowledged", || unacknowledged(&node).is_empty());
+
+    // A signal ends the wait for a consumer that doesn't read on.
+    node.api.expect(201, "POST /v1/topics/t/batch", "2\n3\n4\n5");
+    assert_eq!([read_once(&mut consumer), read_once(&mut consumer)], ["2\n", "3\n"]);
+    wait_until("the next is in the pipe", || ioctl_fionread(&consumer).unwrap() > 0);
+    kill_process(Pid::from_child(&process.0), Signal::TERM).unwrap();
+    assert_eq!(process.0.wait().unwrap().code(), Some(143));
+    wait_until("one more is acknowledged", || unacknowledged(&node) == ["3", "4", "5"]);
 }
 
 #[test]
