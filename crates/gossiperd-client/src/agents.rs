@@ -9,12 +9,12 @@ use gossiperd_api::rollout::report::{
     Report, agent_of_heartbeat, topic_of_heartbeats, topic_of_reports,
 };
 use gossiperd_api::rollout::stage::{Departure, Heartbeat};
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use serde::de::DeserializeOwned;
 
 use crate::Failure;
 use crate::pages::each_key;
-use crate::remote::{Remote, refusal};
+use crate::remote::Remote;
 
 /// Asks whether the token has a permission, such as `read`, for a topic.
 pub async fn has_permission(node: &Remote, permission: &str, topic: &str) -> Result<bool, Failure> {
@@ -30,11 +30,8 @@ async fn read<T: DeserializeOwned>(
     topic: &str,
     prefix: &str,
 ) -> Result<Option<Vec<(String, T)>>, Failure> {
-    match has_permission(node, "read", topic).await {
-        Ok(true) => {}
-        // Version 0.4.0 lacks the route.
-        Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => return Ok(None),
-        answer => return answer.map(|_| None),
+    if !has_permission(node, "read", topic).await? {
+        return Ok(None);
     }
     let mut values = Vec::new();
     let collect = |entry: &KeyEntry| {

@@ -9,7 +9,7 @@ use gossiperd_api::changes::StoredChange;
 use gossiperd_api::request::{KeyListing, Paging, TopicListing};
 use reqwest::Method;
 
-use crate::remote::{Remote, is_too_old_for};
+use crate::remote::Remote;
 use crate::{Failure, warn_if_stale};
 
 /// The most items that a node puts on a page.
@@ -30,14 +30,13 @@ pub struct KeyList<'a> {
     node: &'a Remote,
     topic: &'a str,
     wants_tombstones: bool,
-    /// `None` once a node has turned out to be too old to list them.
-    tombstones: Option<Vec<StoredChange>>,
+    tombstones: Vec<StoredChange>,
     staleness: Option<String>,
 }
 
 impl<'a> KeyList<'a> {
     pub fn new(node: &'a Remote, topic: &'a str, wants_tombstones: bool) -> Self {
-        Self { node, topic, wants_tombstones, tombstones: Some(Vec::new()), staleness: None }
+        Self { node, topic, wants_tombstones, tombstones: Vec::new(), staleness: None }
     }
 
     pub fn topic(&self) -> &'a str {
@@ -49,8 +48,8 @@ impl<'a> KeyList<'a> {
         self.staleness.clone()
     }
 
-    /// The wanted tombstones of all pages, unless a node was too old to list them.
-    pub fn into_tombstones(self) -> Option<Vec<StoredChange>> {
+    /// The wanted tombstones of all pages.
+    pub fn into_tombstones(self) -> Vec<StoredChange> {
         self.tombstones
     }
 
@@ -64,8 +63,7 @@ impl<'a> KeyList<'a> {
         loop {
             let page = self.page(prefix, after).await?;
             warn_if_stale(self.node);
-            // Version 0.4 sends all keys.
-            page.keys.iter().filter(|it| it.key().starts_with(prefix)).try_for_each(&mut visit)?;
+            page.keys.iter().try_for_each(&mut visit)?;
             if !page.more {
                 return Ok(());
             }
@@ -94,25 +92,13 @@ impl<'a> KeyList<'a> {
     }
 
     async fn page(&mut self, prefix: &str, after: String) -> Result<Keys, Failure> {
-        let mut query =
-            KeyListing { limit: LIMIT, prefix: prefix.into(), after, ..KeyListing::default() };
-        loop {
-            query.tombstones = self.wants_tombstones && self.tombstones.is_some();
-            let request = self.node.request(Method::GET, &["v1", "topics", self.topic, "keys"])?;
-            match self.node.call::<Keys>(request.query(&query)).await {
-                Ok(mut page) => {
-                    self.staleness = self.staleness.take().or_else(|| self.node.staleness());
-                    if let Some(tombstones) = &mut self.tombstones {
-                        tombstones.append(&mut page.tombstones);
-                    }
-                    return Ok(page);
-                }
-                Err(error) if query.tombstones && is_too_old_for(&error, "tombstones") => {
-                    self.tombstones = None;
-                }
-                Err(error) => return Err(error),
-            }
-        }
+        let (prefix, tombstones) = (prefix.into(), self.wants_tombstones);
+        let query = KeyListing { limit: LIMIT, prefix, after, tombstones, ..KeyListing::default() };
+        let request = self.node.request(Method::GET, &["v1", "topics", self.topic, "keys"])?;
+        let mut page: Keys = self.node.call(request.query(&query)).await?;
+        self.staleness = self.staleness.take().or_else(|| self.node.staleness());
+        self.tombstones.append(&mut page.tombstones);
+        Ok(page)
     }
 }
 

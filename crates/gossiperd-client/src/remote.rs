@@ -16,7 +16,7 @@ use std::time::Duration;
 
 pub use gossiperd_api::event::NodeState;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use reqwest::header::{AUTHORIZATION, IF_MATCH, IF_NONE_MATCH};
+use reqwest::header::AUTHORIZATION;
 use reqwest::redirect::{Action, Attempt, Policy};
 use reqwest::{Method, Request, RequestBuilder, Response, StatusCode, Url};
 use serde::de::DeserializeOwned;
@@ -26,8 +26,8 @@ use self::answer::Expected;
 use self::credentials::Token;
 use self::errors::{Misses, cause};
 pub use self::errors::{
-    add_advice, add_doubt, code, explain, is_in_doubt, is_too_old_for, keep_doubt, may_be_rotating,
-    may_pass, not_a_node, reason, refusal,
+    add_advice, add_doubt, code, explain, is_in_doubt, keep_doubt, may_be_rotating, may_pass,
+    not_a_node, reason, refusal,
 };
 use self::failover::Choice;
 use self::node::Node;
@@ -36,8 +36,6 @@ use self::search::Search;
 pub use self::status::{Status, has_features};
 use crate::{Failure, Target};
 
-/// The feature of nodes that honor conditions and idempotency keys on changes of keys.
-pub const CONDITIONS: &str = "conditions";
 /// `Url` encodes the other special characters of a path. It would drop tabs and line breaks, and take these for syntax.
 const ENCODED_IN_NAMES: &AsciiSet = &CONTROLS.add(b'/').add(b'\\').add(b'%');
 
@@ -144,10 +142,9 @@ impl Remote {
         Ok(self.nodes[0].client().request(method, url))
     }
 
-    /// Copies a request for one node, without the parameters that are `left_out`. Each copy gets the present token, so a
-    /// retry follows a rotation.
-    fn address(&self, node: usize, call: &Call, left_out: &[&str]) -> Result<Request, Failure> {
-        let mut request = self.nodes[node].address(&call.request, left_out)?;
+    /// Copies a request for one node. Each copy gets the present token, so a retry follows a rotation.
+    fn address(&self, node: usize, call: &Call) -> Result<Request, Failure> {
+        let mut request = self.nodes[node].address(&call.request)?;
         if let Some(token) = &self.token {
             request.headers_mut().insert(AUTHORIZATION, token.header());
         }
@@ -157,16 +154,7 @@ impl Remote {
     /// Returns a successful answer. A write is retried at another node if it can't have been applied, or has an
     /// idempotency key.
     pub async fn call<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, Failure> {
-        self.call_needing(request, None).await
-    }
-
-    /// Like [`Self::call`], but a write only goes to a node that has this feature.
-    pub async fn call_needing<T: DeserializeOwned>(
-        &self,
-        request: RequestBuilder,
-        feature: Option<&str>,
-    ) -> Result<T, Failure> {
-        self.exchange(&Call::new(request, Expected::json::<T>())?, feature).await?.json()
+        self.exchange(&Call::new(request, Expected::Json)?).await?.json()
     }
 
     /// Like [`Self::call`], for work that can outlast the timeout. It waits up to `work_max` while the node answers probes.
@@ -175,8 +163,8 @@ impl Remote {
         request: RequestBuilder,
         work_max: Duration,
     ) -> Result<T, Failure> {
-        let call = Call { work_max, ..Call::new(request, Expected::json::<T>())? };
-        self.exchange(&call, None).await?.json()
+        let call = Call { work_max, ..Call::new(request, Expected::Json)? };
+        self.exchange(&call).await?.json()
     }
 
     /// Like [`Self::call_patiently`], for a write that changes nothing, such as an empty batch.
@@ -185,19 +173,18 @@ impl Remote {
         request: RequestBuilder,
         work_max: Duration,
     ) -> Result<T, Failure> {
-        let call =
-            Call { is_harmless: true, work_max, ..Call::new(request, Expected::json::<T>())? };
-        self.exchange(&call, None).await?.json()
+        let call = Call { is_harmless: true, work_max, ..Call::new(request, Expected::Json)? };
+        self.exchange(&call).await?.json()
     }
 
     /// Like [`Self::call`], for an answer that isn't JSON.
     pub async fn send(&self, request: RequestBuilder) -> Result<Answer, Failure> {
-        self.exchange(&Call::new(request, Expected::Data)?, None).await
+        self.exchange(&Call::new(request, Expected::Data)?).await
     }
 
     /// Returns an event stream as soon as its headers are here.
     pub(crate) async fn open(&self, request: RequestBuilder) -> Result<Response, Failure> {
-        self.exchange(&Call::new(request, Expected::Events)?, None).await?.into_stream()
+        self.exchange(&Call::new(request, Expected::Events)?).await?.into_stream()
     }
 
     /// Like [`Self::call`], but only at the node that has answered last.
@@ -205,7 +192,7 @@ impl Remote {
         &self,
         request: RequestBuilder,
     ) -> Result<T, Failure> {
-        let call = Call::new(request, Expected::json::<T>())?;
+        let call = Call::new(request, Expected::Json)?;
         let mut misses = Misses::new(&call);
         match self.attempt_whole(self.chosen(), &call).await {
             Ok(answer) => self.success(answer, misses)?.json(),
@@ -216,13 +203,10 @@ impl Remote {
         }
     }
 
-    async fn exchange(&self, call: &Call, feature: Option<&str>) -> Result<Answer, Failure> {
-        let headers = call.request.headers();
-        let is_conditional = headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH);
-        let feature = if is_conditional { Some(CONDITIONS) } else { feature };
+    async fn exchange(&self, call: &Call) -> Result<Answer, Failure> {
         let mut misses = Misses::new(call);
         let answer = match call.is_write() {
-            true => self.write(call, feature, &mut misses).await?,
+            true => self.write(call, &mut misses).await?,
             false => self.read(call, &mut misses).await,
         };
         match answer {
@@ -275,7 +259,7 @@ mod tests {
             });
             prop_assume!(name != "." && name != "..");
             let request = REMOTE.request(Method::GET, &["keys", &name]).unwrap().build().unwrap();
-            let request = REMOTE.nodes[0].address(&request, &[]).unwrap();
+            let request = REMOTE.nodes[0].address(&request).unwrap();
             let names = request.url().path_segments().unwrap();
             let names = Vec::from_iter(names.map(|it| percent_decode_str(it).decode_utf8().unwrap()));
             prop_assert_eq!(names, ["base", "keys", &name]);

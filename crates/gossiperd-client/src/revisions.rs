@@ -17,15 +17,6 @@ use crate::{Failure, agents, note};
 const HISTORY_MAX: usize = 100;
 
 pub async fn fetch_overview(node: &Remote, topic: &str) -> Result<Overview, Failure> {
-    match request_overview(node, topic).await {
-        Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => {
-            Err(format!("{} knows no revisions: upgrade it, or check --url", node.origin()).into())
-        }
-        answer => answer,
-    }
-}
-
-async fn request_overview(node: &Remote, topic: &str) -> Result<Overview, Failure> {
     let request = node.request(Method::GET, &["v1", "topics", topic, "rollout"])?;
     node.call(request).await
 }
@@ -57,15 +48,15 @@ pub async fn each_file(
     }
 }
 
-/// The node names these even to a token that can't read the reports. With an older node, the command reads what it may.
+/// The node names these even to a token that can't read the reports. If the topic is too large for an overview, the command
+/// reads what it may.
 pub async fn rejected_values(
     node: &Remote,
     topic: &str,
     changes: &Changes,
 ) -> Result<Vec<RejectedValue>, Failure> {
-    match request_overview(node, topic).await {
-        // The node is older, or the topic is too large for an overview.
-        Err(error) if refusal(&error).is_some_and(|it| matches!(it.as_u16(), 404 | 507)) => {}
+    match fetch_overview(node, topic).await {
+        Err(error) if refusal(&error) == Some(StatusCode::INSUFFICIENT_STORAGE) => {}
         overview => return Ok(overview?.rejected),
     }
     let (reports, departures) =
@@ -89,11 +80,7 @@ pub fn change(message: &Message, bytes: Option<Vec<u8>>) -> Change {
 pub async fn fetch_history(node: &Remote, topic: &str, key: &str) -> Result<Vec<Change>, Failure> {
     let (mut changes, mut after) = (Vec::new(), String::new());
     loop {
-        let page = match key_history(node, topic, key, &after).await {
-            // Version 0.4.0 keeps no history.
-            Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => return Ok(changes),
-            page => page?,
-        };
+        let page = key_history(node, topic, key, &after).await?;
         for message in page.changes.iter().take(HISTORY_MAX - changes.len()) {
             let bytes = (!message.removed).then(|| message.bytes()).transpose()?;
             changes.push(change(message, bytes));

@@ -9,7 +9,7 @@ use reqwest::Method;
 use reqwest::header::{HeaderValue, IF_MATCH, IF_NONE_MATCH};
 
 use crate::Failure;
-use crate::remote::{CONDITIONS, Remote, idempotency_key};
+use crate::remote::{Remote, idempotency_key};
 
 /// A write to a key.
 pub struct Write<'a> {
@@ -40,7 +40,7 @@ impl<'a> Write<'a> {
         let method = if self.value.is_some() { Method::PUT } else { Method::DELETE };
         let lifetime = self.lifetime.map(|time| humantime::format_duration(time).to_string());
         let Publishing { reach, zones, timeout } = self.reach.query()?;
-        // Behind a load balancer, the node may be an old one after all, which refuses this.
+        // A node that is too old for conditions would ignore their headers, but refuses this parameter.
         let conditional = self.condition.is_some();
         let mut request = node
             .request(method, &["v1", "topics", self.topic, "keys", self.key])?
@@ -62,7 +62,6 @@ impl<'a> Write<'a> {
             // A proxy may send a PUT or a DELETE again. Without a key, the first attempt would make the condition false.
             request = request.header("idempotency-key", idempotency_key()?);
         }
-        let feature = self.idempotency_key.map(|_| CONDITIONS);
-        node.call_needing(request, feature).await
+        node.call(request).await
     }
 }

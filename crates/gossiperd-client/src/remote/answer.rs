@@ -22,20 +22,13 @@ pub struct Answer {
     pub(super) unread: Option<Response>,
 }
 
-/// How a success looks. That tells a node of version 0.4, which has no headers of its own, from another server.
-#[derive(Clone, Copy)]
+/// How a success looks.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Expected {
-    /// JSON that this function accepts.
-    Json(fn(&[u8]) -> bool),
+    Json,
     Events,
     /// A value, or no body.
     Data,
-}
-
-impl Expected {
-    pub(super) fn json<T: DeserializeOwned>() -> Self {
-        Self::Json(|body| serde_json::from_slice::<T>(body).is_ok())
-    }
 }
 
 impl Answer {
@@ -55,26 +48,17 @@ impl Answer {
         self.status.is_success() && self.has_type("text/event-stream")
     }
 
-    /// This method may need the whole body.
+    /// After a failure, this method needs the whole body.
     pub(super) fn is_from_node(&self, expected: Expected) -> bool {
         if !self.status.is_success() {
             return has_features(&self.headers) || self.error_body().is_some();
         }
-        match expected {
-            Expected::Events => self.is_stream(),
-            _ if has_features(&self.headers) => true,
-            Expected::Json(is_valid) => is_valid(&self.body),
-            Expected::Data => {
-                self.status == StatusCode::NO_CONTENT
-                    || self.has_type("application/octet-stream")
-                    || (self.has_type("application/json") && self.body.is_empty())
-            }
-        }
+        has_features(&self.headers) && (expected != Expected::Events || self.is_stream())
     }
 
     /// If a proxy ends a body by closing the connection, only the syntax shows that the body is incomplete.
     pub(super) fn is_cut(&self, expected: Expected) -> bool {
-        matches!(expected, Expected::Json(_))
+        expected == Expected::Json
             && !self.headers.contains_key(CONTENT_LENGTH)
             && serde_json::from_slice::<IgnoredAny>(&self.body).is_err_and(|error| error.is_eof())
     }

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use futures_util::future::select_all;
 use humantime::format_duration;
-use reqwest::{Body, StatusCode};
+use reqwest::Body;
 use tokio::time::{sleep, timeout};
 
 use super::errors::{Miss, advice, cause, is_passing, silent};
-use super::{Answer, Call, Remote, has_features, not_a_node};
+use super::{Answer, Call, Remote, not_a_node};
 use crate::notes;
 
 /// When a person learns what the command waits for.
@@ -22,28 +22,16 @@ const BYTES_PER_TIMEOUT: usize = 32 << 10;
 const PROBE_TIMEOUTS_MAX: u32 = 4;
 /// Twice the largest page, which has 4 MiB of payloads that JSON can make six times as long.
 const BODY_MAX: usize = 64 << 20;
-/// Version 0.4 refuses these parameters, so a read is repeated without them. Callers check the response.
-const OPTIONAL_PARAMETERS: [&str; 3] = ["heartbeat", "status", "prefix"];
 
 impl Remote {
     /// Asks one URL. A refusal that the other nodes would repeat counts as an answer, and so does a page.
     ///
     /// The body of a node's success may still be unread, so that a race between nodes downloads only one body.
     pub(super) async fn attempt(&self, node: usize, call: &Call) -> Result<Answer, Miss> {
-        let mut answer = self.execute(node, call, &[]).await?;
-        let mut parameters = call.request.url().query_pairs();
-        if answer.status == StatusCode::BAD_REQUEST
-            && !has_features(&answer.headers)
-            && !call.is_write()
-            && parameters.any(|(name, _)| OPTIONAL_PARAMETERS.contains(&&*name))
-        {
-            answer = self.execute(node, call, &OPTIONAL_PARAMETERS).await?;
-        }
+        let mut answer = self.execute(node, call).await?;
         if !answer.status.is_success() {
             // The status is enough if the reason breaks off.
             _ = self.read_body(&mut answer, call).await;
-        } else if !has_features(&answer.headers) {
-            self.read_body(&mut answer, call).await?;
         }
         answer.is_page = !answer.is_from_node(call.expected);
         if !is_passing(answer.status) {
@@ -89,9 +77,9 @@ impl Remote {
     }
 
     /// Sends the request, and waits for the headers of its answer.
-    async fn execute(&self, index: usize, call: &Call, left_out: &[&str]) -> Result<Answer, Miss> {
+    async fn execute(&self, index: usize, call: &Call) -> Result<Answer, Miss> {
         let node = &self.nodes[index];
-        let request = self.address(index, call, left_out).map_err(Miss::unapplied)?;
+        let request = self.address(index, call).map_err(Miss::unapplied)?;
         let url = request.url().clone();
         let bytes = request.body().and_then(Body::as_bytes).map_or(0, <[u8]>::len);
         let parts = (bytes / BYTES_PER_TIMEOUT) as u32;
@@ -159,7 +147,7 @@ impl Remote {
     async fn until_answers(&self, node: usize, pause: Duration) {
         loop {
             sleep(pause).await;
-            let probe = self.probe().and_then(|probe| self.address(node, &probe, &[])).ok();
+            let probe = self.probe().and_then(|probe| self.address(node, &probe)).ok();
             if let Some(probe) = probe
                 && self.nodes[node].client().execute(probe).await.is_ok()
             {

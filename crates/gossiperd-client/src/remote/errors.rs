@@ -4,16 +4,17 @@ use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
+use gossiperd_api::Code;
 use gossiperd_api::changes::is_partly_stored;
-use gossiperd_api::{Code, ErrorBody};
 use humantime::format_duration;
 use reqwest::header::LOCATION;
 use reqwest::{StatusCode, Url};
 
-use super::{Answer, Call, Remote};
+use super::{Answer, Call, Remote, has_features};
 use crate::Failure;
 
 const DOUBT: &str = "The request may still take effect";
+const UPGRADE: &str = "This command needs a node of version 0.13.0 or later";
 
 /// The error of a call, after all of its attempts.
 #[derive(Debug)]
@@ -47,8 +48,6 @@ pub(super) struct Refused {
     pub(super) may_be_rotating: bool,
     /// The answer is a page, and the node at another URL may be back soon.
     awaits_other_node: bool,
-    /// The answer comes from a server other than a node, such as a gateway.
-    is_page: bool,
 }
 
 impl fmt::Display for Refused {
@@ -76,16 +75,6 @@ pub fn refusal(error: &Failure) -> Option<StatusCode> {
 /// The code of the answer, if the error is an answer that has one.
 pub fn code(error: &Failure) -> Option<Code> {
     as_refused(error)?.code
-}
-
-/// Whether a node itself has refused a request because it is too old for this parameter, or for the request's method.
-/// A gateway's 400 or 405 says nothing about the node.
-pub fn is_too_old_for(error: &Failure, parameter: &str) -> bool {
-    let by_node = as_refused(error).filter(|refused| !refused.is_page);
-    by_node.is_some_and(|Refused { status, reason, .. }| match *status {
-        StatusCode::BAD_REQUEST => reason.contains(&format!("unknown field `{parameter}`")),
-        status => status == StatusCode::METHOD_NOT_ALLOWED,
-    })
 }
 
 /// Whether the error is the refusal of a token file that has just worked, so that the next attempt may succeed.
@@ -238,7 +227,7 @@ impl Remote {
     pub(super) fn refused(&self, answer: &Answer) -> Refused {
         let Answer { status, url, .. } = answer;
         let (node, body) = (&self.nodes[answer.node], answer.error_body());
-        let code = body.as_ref().and_then(code_of);
+        let code = body.as_ref().and_then(|body| body.code);
         let mut reason = if let Some(body) = body {
             body.error
         } else if status.is_success() {
@@ -247,30 +236,31 @@ impl Remote {
             let target = String::from_utf8_lossy(target.as_bytes());
             format!("{url} redirects to {target}: change --url to match")
         } else if *status == StatusCode::NOT_FOUND {
-            let advice = "Is --url right, and is the node as new as this command?";
-            format!("{} answered {status}. {advice}", node.route(url))
+            format!("{} answered {status}. Is --url right?", node.route(url))
         } else {
             format!("{} answered {status}", node.route(url))
         };
+        if seems_too_old(answer, &reason) {
+            reason += &format!(". {UPGRADE}: upgrade the node");
+        }
         // Another server doesn't get the token.
         let origin = node.origin();
         if url.origin().ascii_serialization() != origin {
             reason += &format!(". {origin} redirects to {url}: change --url to match");
         }
-        Refused {
-            status: *status,
-            reason,
-            code,
-            may_be_rotating: false,
-            awaits_other_node: false,
-            is_page: answer.is_page,
-        }
+        Refused { status: *status, reason, code, may_be_rotating: false, awaits_other_node: false }
     }
 }
 
-/// Releases up to 0.6.0 send no codes. This is the only function that knows their sentences.
-fn code_of(body: &ErrorBody) -> Option<Code> {
-    body.code.or_else(|| (body.error == "the key has no value").then_some(Code::NoValue))
+/// Whether a node has refused a route, a method, or a parameter that it doesn't know. A gateway's refusal says nothing about the
+/// node.
+fn seems_too_old(answer: &Answer, reason: &str) -> bool {
+    !answer.is_page
+        && match answer.status {
+            StatusCode::BAD_REQUEST => reason.contains("unknown field `"),
+            StatusCode::NOT_FOUND => !has_features(&answer.headers),
+            status => status == StatusCode::METHOD_NOT_ALLOWED,
+        }
 }
 
 /// The outer errors only say that a request has failed.
@@ -306,5 +296,5 @@ pub(super) fn silent(route: &str, time: Duration) -> String {
 }
 
 pub fn not_a_node(url: &Url) -> Failure {
-    format!("{url} doesn't answer like a node. --url says where a node's API is").into()
+    format!("{url} doesn't answer like a node. --url says where a node's API is. {UPGRADE}").into()
 }

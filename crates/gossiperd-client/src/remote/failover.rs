@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::answer::Expected;
 use super::errors::{Miss, Misses};
 use super::search::Search;
-use super::status::{Status, has_feature};
+use super::status::Status;
 use super::{Answer, Call, NodeState, Remote};
 use crate::{Failure, lock};
 
@@ -52,7 +52,6 @@ enum Rank {
     /// A refusal without a status, as for a token that this node doesn't know yet.
     Refusal,
     Stale,
-    /// Also from a node of version 0.4, which doesn't say.
     Current,
 }
 
@@ -172,28 +171,19 @@ impl Remote {
         }
     }
 
-    /// Returns a node's answer, unless all attempts are `misses`. `feature` is one that the node must have, or it would
-    /// misread the request.
+    /// Returns a node's answer, unless all attempts are `misses`.
     pub(super) async fn write(
         &self,
         call: &Call,
-        feature: Option<&str>,
         misses: &mut Misses,
     ) -> Result<Option<Answer>, Failure> {
         // A write that an isolated node has answered is never sent again, so only the next one moves.
         self.leave_if_isolated().await;
         let mut left = self.order();
         while !left.is_empty() && !misses.forbid_retry() {
-            let node = if self.has_several_nodes() || feature.is_some() {
-                let Some((node, headers)) = self.alive(&mut left, misses).await? else { break };
+            let node = if self.has_several_nodes() {
+                let Some(node) = self.alive(&mut left, misses).await? else { break };
                 left.retain(|other| *other != node);
-                if feature.is_some_and(|feature| !has_feature(&headers, feature)) {
-                    let origin = self.nodes[node].origin();
-                    let reason = "it would ignore the condition or the idempotency key";
-                    let reason = format!("{origin} needs an upgrade, or isn't a node: {reason}");
-                    misses.push(Miss::unapplied(reason));
-                    continue;
-                }
                 node
             } else {
                 left.remove(0)
@@ -215,18 +205,17 @@ impl Remote {
         Ok(None)
     }
 
-    /// Finds one of these nodes that answers, and returns it with the headers of its answer. A page is the last resort,
-    /// because a proxy may refuse only the probe.
+    /// Finds one of these nodes that answers. A page is the last resort, because a proxy may refuse only the probe.
     async fn alive(
         &self,
         nodes: &mut Vec<usize>,
         misses: &mut Misses,
-    ) -> Result<Option<(usize, HeaderMap)>, Failure> {
+    ) -> Result<Option<usize>, Failure> {
         if let Choice { node, answer: Some(answer) } = &*lock(&self.choice)
             && nodes.contains(node)
             && answer.at.elapsed() < ALIVE_FOR
         {
-            return Ok(Some((*node, answer.headers.clone())));
+            return Ok(Some(*node));
         }
         // A node that knows no other member may have lost its data. Unless it is the chosen one, it is only a fallback.
         let chosen = self.chosen();
@@ -237,10 +226,10 @@ impl Remote {
         let (probe, mut failed_probes) = (self.probe()?, Misses::default());
         let answer = self.race(nodes, &probe, Rank::Current, rank, &mut failed_probes).await;
         misses.add_probes(failed_probes);
-        Ok(answer.map(|answer| (answer.node, answer.headers)))
+        Ok(answer.map(|answer| answer.node))
     }
 
-    /// Every version has this route, and every token may use it.
+    /// Every token may use this route.
     pub(super) fn probe(&self) -> Result<Call, Failure> {
         Call::new(self.request(Method::HEAD, &["v1", "members"])?, Expected::Data)
     }
@@ -337,7 +326,6 @@ fn rank_of(answer: &Answer) -> Rank {
         _ if answer.is_page => Rank::Page,
         Some(status) if status.is_caught_up() => Rank::Current,
         Some(_) => Rank::Stale,
-        None if answer.status.is_success() => Rank::Current,
         None => Rank::Refusal,
     }
 }

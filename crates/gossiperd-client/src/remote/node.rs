@@ -105,14 +105,12 @@ impl Node {
         }
     }
 
-    /// Copies a request for this node, without the parameters that are `left_out`.
-    pub(super) fn address(&self, request: &Request, left_out: &[&str]) -> Result<Request, Failure> {
+    /// Copies a request for this node.
+    pub(super) fn address(&self, request: &Request) -> Result<Request, Failure> {
         let (mut url, base) = (self.url.clone(), self.url.path());
         url.set_path(&[base.strip_suffix('/').unwrap_or(base), request.url().path()].concat());
         for (name, value) in request.url().query_pairs() {
-            if !left_out.contains(&&*name) {
-                url.query_pairs_mut().append_pair(&name, &value);
-            }
+            url.query_pairs_mut().append_pair(&name, &value);
         }
         let copy = self.client().request(request.method().clone(), url);
         let mut copy = copy.headers(request.headers().clone()).build()?;

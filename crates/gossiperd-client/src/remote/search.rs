@@ -36,7 +36,7 @@ impl Search {
     ) -> Result<Self, Failure> {
         let (probe, mut checks) = (remote.probe()?, Vec::new());
         for (index, node) in remote.nodes.iter().enumerate().filter(|it| it.0 != isolated) {
-            let response = node.client().execute(remote.address(index, &probe, &[])?);
+            let response = node.client().execute(remote.address(index, &probe)?);
             checks.push(Box::pin(async move {
                 let status = Status::of_headers(response.await.map_err(drop)?.headers());
                 status.filter(|it| it.is_caught_up_with_others()).map(|_| index).ok_or(())

@@ -1,11 +1,11 @@
-//! How current a node says it is, and which features it has.
+//! How current a node says it is.
 
 use std::fmt;
 
 use gossiperd_api::event::{self, NodeState};
 use reqwest::header::HeaderMap;
 
-/// A node's report about itself. Version 0.4 gives none.
+/// A node's report about itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Status {
     pub state: NodeState,
@@ -48,12 +48,7 @@ impl fmt::Display for Status {
     }
 }
 
-/// Whether a response comes from a node that is newer than version 0.4.
+/// Whether a response has the header that a node puts on all of its answers, and a proxy's own page lacks.
 pub fn has_features(headers: &HeaderMap) -> bool {
     headers.contains_key("gossiper-features")
-}
-
-pub(super) fn has_feature(headers: &HeaderMap, feature: &str) -> bool {
-    let lists = headers.get_all("gossiper-features").iter().filter_map(|it| it.to_str().ok());
-    lists.flat_map(|list| list.split(',')).any(|it| it.trim() == feature)
 }

@@ -244,14 +244,6 @@ impl<'a> Run<'a> {
             return self.drop_conflicts(count).await;
         }
         match refusal(&error) {
-            // Releases up to 0.6.0 have the path, but not the method.
-            Some(StatusCode::METHOD_NOT_ALLOWED) => {
-                self.warn(&format!(
-                    "{} is too old to take several changes at once, so the keys are written one by one",
-                    self.job.node.origin()
-                ));
-                self.queue.limit_bytes(0);
-            }
             // A proxy has a size limit, or the link is too slow. Both answers come before any change.
             Some(StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_TIMEOUT) => {
                 self.warn(&format!(
@@ -330,9 +322,7 @@ impl<'a> Run<'a> {
         let fits_url =
             node.request(Method::PUT, &["v1", "topics", topic, "keys", write.key]).is_ok();
         let answer = if fits_url {
-            // A given key rules out the nodes of version 0.4, so only the writes that need it get it.
-            let needs_key = self.is_in_doubt || write.condition.is_some();
-            let idempotency_key = self.request_key.as_deref().filter(|_| needs_key);
+            let idempotency_key = self.request_key.as_deref();
             Batch::from(&Write { idempotency_key, ..write }.send(node).await?)
         } else {
             self.post(1, line(&write, write.lifetime)).await?
@@ -357,7 +347,7 @@ impl<'a> Run<'a> {
         Ok(answer)
     }
 
-    /// After a part of a batch is stored, a false condition has the status 409. Releases up to 0.6.0 send no codes.
+    /// After a part of a batch is stored, a false condition has the status 409.
     fn may_skip(&self, error: &Failure) -> bool {
         let is_conflict = code(error) == Some(Code::ConditionFailed)
             || refusal(error) == Some(StatusCode::PRECONDITION_FAILED);

@@ -154,10 +154,8 @@ async fn remove_prefix(node: &Remote, args: &RemoveArgs) -> Result<(), Failure> 
         command("keys", &[topic], &flags)
     );
     // Waiting needs the id of each tombstone.
-    if !reach.waits()
-        && waiter.is_none()
-        && let Some(removed) = remove_at_node(node, topic, prefix, &advice).await?
-    {
+    if !reach.waits() && waiter.is_none() {
+        let removed = remove_at_node(node, topic, prefix, &advice).await?;
         warn_if_stale(node);
         return print(removed.to_string());
     }
@@ -184,13 +182,13 @@ async fn remove_prefix(node: &Remote, args: &RemoveArgs) -> Result<(), Failure> 
     applied::wait(waiter, written).await
 }
 
-/// Lets the node find and remove the keys, and returns their number. Version 0.4 can't do that.
+/// Lets the node find and remove the keys, and returns their number.
 async fn remove_at_node(
     node: &Remote,
     topic: &str,
     prefix: &str,
     advice: &str,
-) -> Result<Option<usize>, Failure> {
+) -> Result<usize, Failure> {
     // Only the node's answer has a count.
     let doubt = "If the node has got the request, some of the keys may be gone";
     let request = node.request(Method::DELETE, &["v1", "topics", topic, "keys"])?;
@@ -199,11 +197,10 @@ async fn remove_at_node(
     progress.show_text(format!("the node is removing keys in the topic {topic:?}"));
     let request = request.query(&Prefix { prefix: prefix.into() });
     let error = match node.call_patiently(request, REMOVAL_TIME_MAX).await {
-        Ok(RemovedKeys { removed }) => return Ok(Some(removed)),
+        Ok(RemovedKeys { removed }) => return Ok(removed),
         Err(error) => error,
     };
     match refusal(&error) {
-        Some(StatusCode::METHOD_NOT_ALLOWED) => Ok(None),
         Some(status) if !status.is_server_error() => Err(error),
         // Such an error ends with its own sentence about the doubt.
         _ if is_in_doubt(&error) => Err(explain(&error, |reason| format!("{reason}\n{advice}"))),

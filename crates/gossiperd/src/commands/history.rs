@@ -7,11 +7,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use gossiperd_api::Message;
 use gossiperd_api::rollout::command;
 use gossiperd_client::pages::key_history;
-use gossiperd_client::remote::{Remote, refusal};
+use gossiperd_client::remote::Remote;
 use gossiperd_client::write::{Condition, Write};
 use gossiperd_client::{escape, note, warn_if_stale};
 use gossiperd_process::output::print;
-use reqwest::StatusCode;
 
 use super::advice::{Repeat, write_flags};
 use super::applied::{self, Waiter, Written};
@@ -33,17 +32,7 @@ async fn each_change(
 ) -> Result<(), Failure> {
     let mut after = String::new();
     loop {
-        let page = match key_history(node, &args.topic, &args.key, &after).await {
-            Err(error)
-                if refusal(&error) == Some(StatusCode::NOT_FOUND) && node.status().is_none() =>
-            {
-                let origin = node.origin();
-                return Err(
-                    format!("{origin} has no history of keys: upgrade it, or check --url").into()
-                );
-            }
-            page => page?,
-        };
+        let page = key_history(node, &args.topic, &args.key, &after).await?;
         warn_if_stale(node);
         for change in page.changes {
             if visit(change)?.is_break() {

@@ -9,12 +9,12 @@ use gossiperd_api::Reach;
 use gossiperd_api::answer::{Batch, Sent};
 use gossiperd_api::rollout::command;
 use gossiperd_client::remote::{
-    Remote, add_advice, add_doubt, explain, idempotency_key, is_in_doubt, keep_doubt,
-    may_be_rotating, may_pass, reason, refusal,
+    Remote, add_advice, explain, idempotency_key, is_in_doubt, keep_doubt, may_be_rotating,
+    may_pass, reason,
 };
 use gossiperd_client::{RETRY_PAUSE, note};
 use reqwest::header::HeaderValue;
-use reqwest::{Method, RequestBuilder, StatusCode};
+use reqwest::{Method, RequestBuilder};
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
@@ -34,21 +34,11 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
     if args.idempotency_key.as_ref().is_some_and(|key| HeaderValue::try_from(key).is_err()) {
         return Err("--idempotency-key has a control character".into());
     }
-    let (node, key) = (writer(&args.client, args.reach)?, args.idempotency_key.clone());
-    let mut publisher = Publisher { node, key, args: &args };
-    let mut has_batches = None;
-    if publisher.key.is_some() || publisher.node.has_several_nodes() {
-        has_batches = Some(publisher.has_batches().await?);
+    let (node, mut key) = (writer(&args.client, args.reach)?, args.idempotency_key.clone());
+    if key.is_none() && (node.has_several_nodes() || args.message.is_some()) {
+        key = Some(idempotency_key()?);
     }
-    match (&publisher.key, has_batches) {
-        (Some(_), Some(false)) => {
-            return Err("--idempotency-key needs a newer node: this one would ignore it".into());
-        }
-        (None, Some(true)) => publisher.key = Some(idempotency_key()?),
-        // Only an error would use this key. Version 0.2 ignores it, and the advised command then says so.
-        (None, None) if args.message.is_some() => publisher.key = Some(idempotency_key()?),
-        _ => {}
-    }
+    let publisher = Publisher { node, key, args: &args };
     if let Some(message) = &args.message {
         return publisher.publish_argument(message).await;
     }
@@ -62,26 +52,18 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
             explain(&error, |reason| format!("stopped at line {}: {reason}", done + 1))
         };
         // The first line goes alone, so a `--reach` that can't be met publishes no more than that.
-        let lines_max = if done > 0 && has_batches == Some(true) { BATCH_LINES } else { 1 };
-        let lines = input
-            .batch(lines_max)
-            .map_err(|error| publisher.advise(stopped_at(error), done, has_batches))?;
+        let lines_max = if done > 0 { BATCH_LINES } else { 1 };
+        let lines =
+            input.batch(lines_max).map_err(|error| publisher.advise(stopped_at(error), done))?;
         if lines.is_empty() {
             return Ok(());
         }
-        if has_batches.is_none() {
-            has_batches = Some(publisher.has_batches().await.map_err(stopped_at)?);
-        }
-        let answer = publisher.send(&lines, done).await.map_err(|error| {
-            // Releases up to 0.11.0 don't say whether they have stored other lines of the batch.
-            let is_full = refusal(&error) == Some(StatusCode::INSUFFICIENT_STORAGE);
-            let error = if is_full && lines.len() > 1 { add_doubt(error) } else { error };
-            publisher.advise(stopped_at(error), done, has_batches)
-        })?;
+        let answer = publisher.send(&lines, done).await;
+        let answer = answer.map_err(|error| publisher.advise(stopped_at(error), done))?;
         done += lines.len();
         confirm(args.reach, answer).map_err(|error| {
             let stopped = format!("stopped after line {done}: {error}").into();
-            publisher.advise(stopped, done, has_batches)
+            publisher.advise(stopped, done)
         })?;
     }
 }
@@ -102,23 +84,12 @@ impl Publisher<'_> {
     }
 
     async fn publish_argument(&self, message: &str) -> Result<(), Failure> {
-        let send = async |key: Option<&str>| {
-            let mut request = self.request("messages")?.body(message.to_owned());
-            if let Some(key) = key {
-                request = request.header("idempotency-key", key);
-            }
-            self.node.call::<Sent>(request).await
-        };
-        let mut own_key = self.key.as_deref().filter(|_| self.args.idempotency_key.is_none());
-        let mut answer = send(self.key.as_deref()).await;
-        // While a member of version 0.1 is up, nodes refuse idempotency keys.
-        if own_key.is_some()
-            && let Err(error) = &answer
-            && refusal(error) == Some(StatusCode::CONFLICT)
-            && !is_in_doubt(error)
-        {
-            (own_key, answer) = (None, send(None).await);
+        let mut request = self.request("messages")?.body(message.to_owned());
+        if let Some(key) = &self.key {
+            request = request.header("idempotency-key", key);
         }
+        let answer = self.node.call::<Sent>(request).await;
+        let own_key = self.key.as_deref().filter(|_| self.args.idempotency_key.is_none());
         let repeat =
             Repeat(own_key.map(|key| {
                 repeat_with_key(key, may_print(message).then(|| self.command(Some(key))))
@@ -128,7 +99,7 @@ impl Publisher<'_> {
     }
 
     /// Adds how to finish to the error of a run that has published `done` lines of stdin.
-    fn advise(&self, error: Failure, done: usize, has_batches: Option<bool>) -> Failure {
+    fn advise(&self, error: Failure, done: usize) -> Failure {
         let has_published = done > 0 || is_in_doubt(&error);
         if !has_published || self.args.idempotency_key.is_some() {
             return error;
@@ -139,7 +110,7 @@ impl Publisher<'_> {
                 self.command(Some(key))
             ),
             None => {
-                let new_key = idempotency_key().ok().filter(|_| has_batches == Some(true));
+                let new_key = idempotency_key().ok();
                 let risk = match is_in_doubt(&error) {
                     true => ", which may duplicate the lines of the failed request",
                     false => "",
@@ -162,20 +133,6 @@ impl Publisher<'_> {
         flags.extend(write_flags(*reach, client));
         let arguments = Vec::from_iter([&**topic].into_iter().chain(message.as_deref()));
         command("publish", &arguments, &flags)
-    }
-
-    /// Tries an empty batch. Version 0.2 has no batches, and ignores idempotency keys. A proxy that
-    /// was set up for it may also refuse the route.
-    async fn has_batches(&self) -> Result<bool, Failure> {
-        let request = self.request("batch")?.header("content-length", "0");
-        let answer = self.node.call_harmless::<Batch>(request, Duration::ZERO).await;
-        let Err(error) = answer else { return Ok(true) };
-        match refusal(&error) {
-            // With a key, there is nothing to fall back on, and the reason matters.
-            Some(StatusCode::FORBIDDEN) if self.key.is_none() => Ok(false),
-            Some(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) => Ok(false),
-            _ => Err(error),
-        }
     }
 
     /// Returns the node's answer once it has stored the lines.

@@ -97,7 +97,7 @@ pub(crate) async fn topics(args: ListArgs) -> Result<(), Failure> {
         print(if args.json { format.object(topic)? } else { topic_line(format, topic) })
     };
     let pinned = each_topic(&Remote::for_reads(&args.client.target())?, show).await?;
-    // Older nodes don't say, and neither do others to a token for some topics.
+    // A token for only some topics doesn't get these figures.
     if let Some(pinned) = pinned.filter(|_| format == Format::Terminal && !args.json) {
         let Pinned { values, tombstones, removed_topics: topics, readers } = pinned;
         print(format!(

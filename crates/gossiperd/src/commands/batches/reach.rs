@@ -12,7 +12,7 @@ use gossiperd_api::cluster::Members;
 use gossiperd_api::request::{Changing, Publishing};
 use gossiperd_api::{Message, Reach};
 use gossiperd_client::pages::KeyList;
-use gossiperd_client::remote::{is_too_old_for, may_pass, refusal};
+use gossiperd_client::remote::{may_pass, refusal};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, RequestBuilder, StatusCode};
 
@@ -34,29 +34,24 @@ const REACH_TIME_MAX: Duration = Duration::from_secs(600);
 pub(in crate::commands) struct Earlier {
     /// Each change comes with the size of its value, which may still be on its way to other nodes.
     changes: Vec<(StoredChange, usize)>,
-    /// The node is too old to name all of the changes.
-    is_incomplete: bool,
 }
 
 impl Earlier {
     pub(in crate::commands) fn add_value(&mut self, value: &Message) {
-        let Some(version) = value.version else {
-            self.is_incomplete = true;
-            return;
-        };
+        // No newer change can stand in for a change whose version is unknown.
+        let version = value.version.unwrap_or(u64::MAX);
         let bytes = value.payload.as_ref().or(value.payload_base64.as_ref()).map_or(0, String::len);
         let change = StoredChange { key: value.key().into(), id: value.id.clone(), version };
         self.changes.push((change, bytes));
     }
 
-    /// Takes the tombstones of a list of keys, if the node has listed them.
+    /// Takes the tombstones of a list of keys.
     pub(in crate::commands) fn add_tombstones(
         &mut self,
-        tombstones: Option<Vec<StoredChange>>,
+        tombstones: Vec<StoredChange>,
         is_requested: impl Fn(&str) -> bool,
     ) {
-        self.is_incomplete |= tombstones.is_none();
-        let requested = tombstones.into_iter().flatten().filter(|it| is_requested(&it.key));
+        let requested = tombstones.into_iter().filter(|it| is_requested(&it.key));
         self.changes.extend(requested.map(|tombstone| (tombstone, 0)));
     }
 
@@ -73,11 +68,7 @@ impl Job<'_> {
         if !self.reach.needs_proof() {
             return Ok(());
         }
-        let outcome = match earlier.is_incomplete {
-            true => self.count_members().await,
-            false => self.verify_in_parts(&earlier.changes).await,
-        };
-        outcome.map_err(|error| self.unverified(&error))
+        self.verify_in_parts(&earlier.changes).await.map_err(|error| self.unverified(&error))
     }
 
     /// Adds the requested removals below a prefix. A prefix can have far more tombstones than values, so a job calls this after
@@ -121,10 +112,6 @@ impl Job<'_> {
                     }
                     Err(error) => error,
                 };
-            // Releases up to 0.11.0 refuse the parameter, and those up to 0.6.0 the method.
-            if is_too_old_for(&error, "verify") {
-                return self.count_members().await;
-            }
             let is_too_large = match refusal(&error) {
                 Some(StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_TIMEOUT) => true,
                 _ => may_pass(&error) && self.is_too_large(bytes).await,
@@ -144,21 +131,6 @@ impl Job<'_> {
             true => format!("no node has confirmed the change of {key:?}").into(),
             false => MissedReach(format!("the change of {key:?} is {error}")).into(),
         })
-    }
-
-    /// An older node can only tell how many members are up.
-    async fn count_members(&self) -> Result<(), Failure> {
-        let are_up = self.are_members_up().await?;
-        let fact = format!("{} is too old to tell which nodes have", self.node.origin());
-        if !are_up {
-            return Err(
-                MissedReach(format!("{fact} them, and too few nodes or zones are up")).into()
-            );
-        }
-        self.progress.note(&format!(
-            "warning: {fact} the keys that needed no write, so the command has only checked that enough members are up"
-        ));
-        Ok(())
     }
 
     /// The fewest nodes that can satisfy the job's reach, if it has one.
@@ -190,7 +162,7 @@ impl Job<'_> {
     }
 
     /// How long the node may wait for other nodes to store this many bytes, if its default is too short. Waiting longer is
-    /// useless while too few members are up, and older nodes don't notice that themselves.
+    /// useless while too few members are up.
     pub(super) fn reach_time(&self, bytes: usize) -> Option<Duration> {
         let parts = (bytes / BYTES_PER_REACH_TIME) as u32;
         let is_longer = self.reach.waits() && self.seem_nodes_up() && parts > 0;

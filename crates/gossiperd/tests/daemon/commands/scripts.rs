@@ -79,7 +79,7 @@ fn an_answer_that_stops_in_the_middle_is_an_error() {
     thread::spawn(move || {
         let mut stream = listener.accept().unwrap().0;
         _ = stream.read(&mut [0; 1000]).unwrap();
-        _ = stream.write_all(b"HTTP/1.1 200 OK\r\nGossiper-Id: 1\r\nContent-Length: 9\r\n\r\nhalf");
+        _ = stream.write_all(b"HTTP/1.1 200 OK\r\nGossiper-Features: status\r\nGossiper-Id: 1\r\nContent-Length: 9\r\n\r\nhalf");
         _ = io::copy(&mut stream, &mut io::sink());
     });
     let output = run(&["get", "t", "k", "--timeout", "1s", "--url", &url], "");
@@ -260,7 +260,9 @@ fn a_damaged_value_never_looks_absent_or_empty() {
 fn node_that_answers(kind: &str, body: &str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let answer = format!("HTTP/1.0 200 OK\r\nContent-Type: {kind}\r\n\r\n{body}");
+    let answer = format!(
+        "HTTP/1.0 200 OK\r\nGossiper-Features: status\r\nContent-Type: {kind}\r\n\r\n{body}"
+    );
     thread::spawn(move || {
         for mut stream in listener.incoming().map(Result::unwrap) {
             _ = BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
@@ -268,6 +270,22 @@ fn node_that_answers(kind: &str, body: &str) -> String {
         }
     });
     url
+}
+
+#[test]
+fn a_node_that_would_ignore_an_idempotency_key_is_no_success() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    thread::spawn(move || {
+        let mut stream = listener.accept().unwrap().0;
+        _ = stream.read(&mut [0; 1000]).unwrap();
+        // Version 0.4.0 answers like this, without a header of its own.
+        _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 14\r\n\r\n{\"id\":\"a-b-1\"}");
+        _ = io::copy(&mut stream, &mut io::sink());
+    });
+    let output = run(&["remove", "t", "k", "--idempotency-key", "once", "--url", &url], "");
+    assert_eq!((output.status.code(), &output.stdout[..]), (Some(1), &b""[..]));
+    assert!(stderr(&output).contains("needs a node of version 0.13.0 or later"), "{output:?}");
 }
 
 #[test]

@@ -183,9 +183,9 @@ fn prepare(cluster: &Cluster, node: &Node, topic: &str) -> impl Fn(&str) -> Stri
 }
 
 #[test]
-fn each_job_passes_an_old_node_a_size_limit_and_a_slow_link_with_any_key() {
+fn each_job_passes_a_size_limit_and_a_slow_link_with_any_key() {
     let cluster = Cluster::new();
-    for (status, limit) in [(405, 0), (413, SIZE_LIMIT), (408, SIZE_LIMIT), (413, 10)] {
+    for (status, limit) in [(413, SIZE_LIMIT), (408, SIZE_LIMIT), (413, 10)] {
         let node = cluster.node_in_memory("a", &[]);
         let (mut old, mut new) = (numbered("old/", 40), numbered("new/", 80));
         // Only the route for batches can name `..`, and a tiny limit closes that route, too.

@@ -80,7 +80,7 @@ fn a_job_keeps_the_doubt_of_any_single_write() {
         proxy_for_all(
             &node.api,
             |post| match post.head.split(' ').take(2).collect::<Vec<_>>()[..] {
-                ["POST", _] => Reaction::Refuse(405),
+                ["POST", _] => Reaction::Refuse(413),
                 ["PUT", "/v1/topics/t/keys/000"] => Reaction::Refuse(403),
                 ["PUT", "/v1/topics/t/keys/001"] => Reaction::LoseAnswer,
                 _ => Reaction::Forward,
@@ -129,7 +129,7 @@ fn a_conditional_write_succeeds_although_a_proxy_repeats_it() {
     let fill_in = prepare(&cluster, &node, "t");
     // Without batches, the jobs send conditional requests for single keys, too.
     let url = proxy_for_all(&node.api, |post| match post.head.split(' ').next().unwrap() {
-        "POST" => Reaction::Refuse(405),
+        "POST" => Reaction::Refuse(413),
         "PUT" | "DELETE" => Reaction::Repeat,
         _ => Reaction::Forward,
     });

@@ -223,9 +223,9 @@ fn a_job_stops_waiting_once_its_peers_count_as_down() {
 }
 
 #[test]
-fn unchanged_keys_pass_a_size_limit_and_an_older_node_only_counts_members() {
+fn unchanged_keys_pass_a_size_limit_and_an_older_node_is_named() {
     let cluster = Cluster::new();
-    let [a, mut b] = two_zones(&cluster, &[]);
+    let [a, _b] = two_zones(&cluster, &[]);
     let lines = file(&numbered("", 100), "1");
     ok("import t", &a.api.url(), &lines);
     let limited = at_second_batch(&a.api, |_| Reaction::Forward);
@@ -245,18 +245,13 @@ fn unchanged_keys_pass_a_size_limit_and_an_older_node_only_counts_members() {
         for command in commands {
             let output = attempt(command, &gateway, &lines);
             assert!(stderr(&output).contains(&format!("answered {status}")), "{output:?}");
+            assert!(!stderr(&output).contains("upgrade"), "{output:?}");
             assert_eq!(output.status.code(), Some(1));
         }
     }
     for command in commands {
-        let (_, notes) = ok(command, &older, &lines);
-        assert_eq!(notes.matches("warning: ").count(), 1, "{notes}");
-    }
-    b.stop();
-    a.api.wait_for_members(1);
-    for command in commands {
         let output = attempt(command, &older, &lines);
-        assert!(stderr(&output).contains("too few nodes or zones are up"), "{output:?}");
+        assert!(stderr(&output).contains("0.13.0 or later: upgrade the node"), "{output:?}");
         assert_eq!(output.status.code(), Some(1));
     }
 }
