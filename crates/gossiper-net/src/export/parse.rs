@@ -1,6 +1,5 @@
 //! Reads an export, also after an editor, a shell on Windows, or `jq` has saved it again.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -45,19 +44,24 @@ struct Fields {
 }
 
 impl Export {
-    /// Reads a file in UTF-8 or UTF-16, with any line ends. Objects may span lines, or stand in one array.
+    /// Reads a file in UTF-8, or in UTF-16 with a byte order mark, with any line ends. Objects may span lines, or stand in
+    /// one array.
     ///
     /// # Errors
     ///
     /// At the first flaw. An unknown field is one, so that a typo can't lose a TTL.
     pub fn parse(file: &[u8]) -> Result<Self, InvalidExport> {
-        let decoded = decode(file)?;
+        let (decoded, encoding, is_malformed) = encoding_rs::UTF_8.decode(file);
+        if is_malformed {
+            let before = decoded.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default();
+            let reason = format!("this isn't valid {}: save the file as UTF-8", encoding.name());
+            return Err(InvalidExport { line: line_after(before), reason });
+        }
         // Joined files have a byte order mark at each seam, and DOS ends a file with Ctrl+Z.
         let text = decoded.replace("\r\n", "\n").replace('\r', "\n").replace("\n\u{feff}", "\n");
         let text = text.trim_start_matches('\u{feff}').trim_end().trim_end_matches('\u{1a}');
         let line_of = |object: &RawValue| {
-            let offset = object.get().as_ptr().addr() - text.as_ptr().addr();
-            line_after(&text[..offset])
+            line_after(&text[..text.substr_range(object.get()).map_or(0, |range| range.start)])
         };
         let (mut entries, mut seen) = (Vec::new(), HashMap::new());
         for object in objects(text)? {
@@ -77,34 +81,6 @@ fn line_after(text: &str) -> usize {
     1 + text.matches('\n').count()
 }
 
-fn decode(file: &[u8]) -> Result<Cow<'_, str>, InvalidExport> {
-    let invalid = |before: &str, flaw: &str| InvalidExport {
-        line: line_after(before),
-        reason: format!("{flaw}: save the file as UTF-8"),
-    };
-    // JSON begins with an ASCII character, so UTF-16 shows even without a byte order mark.
-    let unit = match file {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => {
-            return Err(invalid("", "this is UTF-32, or no text"));
-        }
-        [0xff, 0xfe, ..] | [_, 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, ..] => u16::from_be_bytes,
-        _ => {
-            return str::from_utf8(file).map(Cow::Borrowed).map_err(|error| {
-                invalid(&String::from_utf8_lossy(&file[..error.valid_up_to()]), "this isn't UTF-8")
-            });
-        }
-    };
-    let ((pairs, rest), mut text) = (file.as_chunks(), String::new());
-    for char in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        text.push(char.map_err(|_| invalid(&text, "this isn't valid UTF-16"))?);
-    }
-    if !rest.is_empty() {
-        return Err(invalid(&text, "this isn't valid UTF-16"));
-    }
-    Ok(text.into())
-}
-
 fn objects(text: &str) -> Result<Vec<&RawValue>, InvalidExport> {
     let objects = if text.trim_start().starts_with('[') {
         serde_json::from_str(text)
@@ -113,7 +89,9 @@ fn objects(text: &str) -> Result<Vec<&RawValue>, InvalidExport> {
     };
     objects.map_err(|error| {
         let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
-        let advice = if error.is_eof() {
+        let advice = if line.contains('\0') {
+            "the line has NUL bytes, as UTF-32 or UTF-16 without a byte order mark does, so save the file as UTF-8"
+        } else if error.is_eof() {
             "is the file cut off?"
         } else if line.contains(['“', '”']) {
             "use straight quotes"

@@ -89,14 +89,12 @@ pub(super) fn authorities(path: &Path) -> Result<Vec<Certificate>, Failure> {
     // The tag of a sequence, and the mark of a length of one or two bytes.
     let certificates = if matches!(bytes[..], [0x30, 0x81 | 0x82, ..]) {
         Certificate::from_der(&bytes).map(|certificate| vec![certificate])
-    } else if bytes.contains(&0) {
-        return Err(invalid(&"save it as PEM in UTF-8, not as UTF-16").into());
     } else {
         // Each of the files that were joined can have a byte order mark.
-        Certificate::from_pem_bundle(
-            String::from_utf8_lossy(&bytes).replace('\u{feff}', "").as_ref(),
-        )
+        let text = encoding_rs::UTF_8.decode(&bytes).0.replace('\u{feff}', "");
+        Certificate::from_pem_bundle(text.as_bytes())
     };
     let certificates = certificates.ok().filter(|certificates| !certificates.is_empty());
-    Ok(certificates.ok_or_else(|| invalid(&"expected -----BEGIN CERTIFICATE----- and base64"))?)
+    Ok(certificates
+        .ok_or_else(|| invalid(&"expected -----BEGIN CERTIFICATE----- and base64, in UTF-8"))?)
 }

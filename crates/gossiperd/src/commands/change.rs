@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal as _, Read as _};
 use std::time::Duration;
 
+use encoding_rs::Encoding;
 use gossiperd_api::answer::RemovedKeys;
 use gossiperd_api::request::Prefix;
 use gossiperd_api::rollout::command;
@@ -19,7 +20,7 @@ use super::advice::{Repeat, connection_flags, flag, may_print, repeat_with_key, 
 use super::applied::{self, Waiter, Written};
 use super::batches::{Earlier, Job, PARTIAL_ROLLOUT};
 use super::edits::Outdated;
-use super::lines::{byte_order_mark, unreadable};
+use super::lines::unreadable;
 use super::progress::{Progress, if_interrupted};
 use super::rollback::Overtaken;
 use super::{confirm, warn_if_isolated, warn_if_pattern, writer};
@@ -115,7 +116,7 @@ fn read_value() -> Result<Vec<u8>, Failure> {
                     redirect a file with <"
             .into());
     }
-    if byte_order_mark(&value).is_some() {
+    if Encoding::for_bom(&value).is_some() {
         note(
             "the value begins with a byte order mark, and is stored as it is. If clients expect \
              plain text, save it as UTF-8 without one",

@@ -1,7 +1,8 @@
 //! Divides stdin into messages, also if a program on Windows has saved it.
 
-use std::io::{self, BufRead as _, BufReader, Chain, Cursor, Read, Take};
+use std::io::{self, BufRead as _, BufReader, Read};
 
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use gossiperd_api::PAYLOAD_MAX;
 use gossiperd_client::note;
 
@@ -10,33 +11,10 @@ use crate::Failure;
 /// A batch has at most three times this many bytes, which is below nginx's default limit of 1 MiB.
 const READ_BYTES: usize = 256 << 10;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Encoding {
-    /// Also any other bytes.
-    Utf8,
-    Utf16Le,
-    Utf16Be,
-    Utf32,
-}
-
-/// A mark comes before those that are a prefix of it.
-const MARKS: [(&[u8], Encoding); 5] = [
-    (b"\xef\xbb\xbf", Encoding::Utf8),
-    (b"\xff\xfe\0\0", Encoding::Utf32),
-    (b"\0\0\xfe\xff", Encoding::Utf32),
-    (b"\xff\xfe", Encoding::Utf16Le),
-    (b"\xfe\xff", Encoding::Utf16Be),
-];
-
-/// The byte order mark at the beginning, and what it stands for.
-pub(super) fn byte_order_mark(bytes: &[u8]) -> Option<(&'static [u8], Encoding)> {
-    MARKS.into_iter().find(|(mark, _)| bytes.starts_with(mark))
-}
-
 /// Reading blocks the thread. The command has nothing else to do meanwhile.
-pub(super) struct Lines<R> {
-    input: BufReader<Chain<Cursor<Vec<u8>>, Take<R>>>,
-    encoding: Encoding,
+pub(super) struct Lines<'a> {
+    input: BufReader<Box<dyn Read + 'a>>,
+    is_converted: bool,
     /// There is one warning about lines that aren't text.
     may_warn: bool,
     count: usize,
@@ -44,26 +22,26 @@ pub(super) struct Lines<R> {
     error: Option<Failure>,
 }
 
-impl<R: Read> Lines<R> {
+impl<'a> Lines<'a> {
     /// With `is_raw`, a byte order mark is a part of the first message.
-    pub(super) fn new(mut input: R, is_raw: bool) -> Result<Self, Failure> {
-        // A short first line must not wait for the second, so this reads no further than it has to.
-        let (mut head, mut has_ended) = (Vec::new(), false);
-        while !is_raw
-            && !has_ended
-            && MARKS.iter().any(|(mark, _)| mark.len() > head.len() && mark.starts_with(&head))
-        {
-            has_ended = input.by_ref().take(1).read_to_end(&mut head).map_err(unreadable)? == 0;
-        }
-        // A terminal reports the end only once for each Ctrl+D.
-        let input = input.take(if has_ended { 0 } else { u64::MAX });
-        let (mark, encoding) = byte_order_mark(&head).unwrap_or((b"", Encoding::Utf8));
-        if encoding == Encoding::Utf32 {
-            return Err("stdin is UTF-32: save it as UTF-8, or publish its bytes with --raw".into());
-        }
-        let input = Cursor::new(head.split_off(mark.len())).chain(input);
+    pub(super) fn new(input: impl Read + 'a, is_raw: bool) -> Result<Self, Failure> {
+        let mut input = BufReader::new(input);
+        let head = input.fill_buf().map_err(unreadable)?;
+        let is_converted = !is_raw && matches!(head, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+        let input: Box<dyn Read> = match head.first() {
+            // A terminal reports the end only once for each Ctrl+D.
+            None => Box::new(io::empty()),
+            // The decoder waits for three bytes, which would hold back a short first line. No mark begins with ASCII.
+            Some(byte) if is_raw || byte.is_ascii() => Box::new(input),
+            Some(_) => Box::new(
+                DecodeReaderBytesBuilder::new()
+                    .utf8_passthru(true)
+                    .strip_bom(true)
+                    .build_with_buffer(input, vec![0; READ_BYTES])?,
+            ),
+        };
         let input = BufReader::with_capacity(READ_BYTES, input);
-        Ok(Self { input, encoding, may_warn: !is_raw, count: 0, error: None })
+        Ok(Self { input, is_converted, may_warn: !is_raw, count: 0, error: None })
     }
 
     /// Waits for one line, and adds those that have arrived with it. A large line stays alone. The
@@ -86,26 +64,14 @@ impl<R: Read> Lines<R> {
     }
 
     fn has_line(&self) -> bool {
-        let end: &[u8] = match self.encoding {
-            Encoding::Utf16Le => b"\n\0",
-            Encoding::Utf16Be => b"\0\n",
-            _ => b"\n",
-        };
-        self.input.buffer().chunks(end.len()).any(|unit| unit == end)
+        self.input.buffer().contains(&b'\n')
     }
 
     fn line(&mut self) -> Result<Option<Vec<u8>>, Failure> {
         // A payload of the largest size may be followed by CRLF.
         const LIMIT: usize = PAYLOAD_MAX + 2;
         let mut line = Vec::new();
-        match self.encoding {
-            Encoding::Utf16Le => line = self.utf16(LIMIT, u16::from_le_bytes)?,
-            Encoding::Utf16Be => line = self.utf16(LIMIT, u16::from_be_bytes)?,
-            _ => {
-                let mut input = self.input.by_ref().take(LIMIT as u64);
-                input.read_until(b'\n', &mut line).map_err(unreadable)?;
-            }
-        }
+        self.input.by_ref().take(LIMIT as u64).read_until(b'\n', &mut line).map_err(unreadable)?;
         if line.is_empty() {
             return Ok(None);
         }
@@ -114,6 +80,10 @@ impl<R: Read> Lines<R> {
         line.pop_if(|last| *last == b'\r');
         if line.len() > PAYLOAD_MAX {
             return Err(format!("the payload has more than {PAYLOAD_MAX} bytes").into());
+        }
+        // The decoder replaces what it can't convert, and takes UTF-32 for UTF-16 with NUL characters.
+        if self.is_converted && String::from_utf8_lossy(&line).contains(['\u{fffd}', '\0']) {
+            return Err("stdin begins like UTF-16, but this line isn't: save it as UTF-8, or publish its bytes with --raw".into());
         }
         if self.may_warn
             && let Some(flaw) = flaw(&line)
@@ -126,24 +96,6 @@ impl<R: Read> Lines<R> {
             ));
         }
         Ok(Some(line))
-    }
-
-    /// Reads a line with its end, or `limit` units of it, and returns it as UTF-8.
-    fn utf16(&mut self, limit: usize, unit: fn([u8; 2]) -> u16) -> Result<Vec<u8>, Failure> {
-        const INVALID: &str = "stdin begins like UTF-16, but this line isn't: \
-                               save it as UTF-8, or publish its bytes with --raw";
-        let mut units = Vec::new();
-        while units.last() != Some(&u16::from(b'\n'))
-            && !self.input.fill_buf().map_err(unreadable)?.is_empty()
-        {
-            if units.len() == limit {
-                return Err(format!("the payload has more than {PAYLOAD_MAX} bytes").into());
-            }
-            let mut bytes = [0; 2];
-            self.input.read_exact(&mut bytes).map_err(|_| INVALID)?;
-            units.push(unit(bytes));
-        }
-        Ok(String::from_utf16(&units).map_err(|_| INVALID)?.into())
     }
 }
 
@@ -213,7 +165,7 @@ mod tests {
 
     #[test]
     fn the_lines_before_an_invalid_one_are_kept() {
-        for tail in [&b"x"[..], b"\x00\xd8\n\0"] {
+        for tail in [&b"x"[..], b"\x00\xd8\n\0", b"x\0\0\0"] {
             let input = [&utf16("\u{feff}a\nb\n", u16::to_le_bytes), tail].concat();
             let (lines, error) = read(&input[..], false);
             assert_eq!(lines, [b"a", b"b"]);

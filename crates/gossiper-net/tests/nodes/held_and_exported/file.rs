@@ -34,7 +34,9 @@ fn a_file_means_the_same_however_it_was_saved() {
         FILE.replace("//4=", r"__\n4").replace("30000", "30000.0"),
     ];
     for text in texts {
-        let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| {
+            format!("\u{feff}{text}").encode_utf16().flat_map(bytes).collect()
+        };
         for file in [text.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
             assert_eq!(Export::parse(&file), Ok(sample()), "{text}");
         }
@@ -57,6 +59,7 @@ fn a_flaw_is_named_with_its_line() {
         (b"# The shop", "no comments"),
         (br#"{"key":"k","pay"#, "cut off"),
         (b"{\"key\":\"k\",\"payload\":\"K\xf6ln\"}", "save the file as UTF-8"),
+        (b"{\0\"\0k\0e\0y\0", "UTF-16 without a byte order mark"),
         ("{“key”:“k”}".as_bytes(), "straight quotes"),
     ] {
         let error = Export::parse(&[FILE.as_bytes(), line].concat()).unwrap_err();

@@ -3,10 +3,13 @@
 //! A pipe gets one line per member. It begins with the columns that scripts know: the name, the state, the time in
 //! that state, and the zone. A terminal gets a table, and below it a sentence about each member in trouble.
 
+use std::io::Write as _;
 use std::time::Duration;
 
 use gossiperd_api::cluster::{Health, Member};
 use gossiperd_client::escape;
+use tabwriter::TabWriter;
+use textwrap::{Options, WordSeparator, WordSplitter, WrapAlgorithm};
 
 use crate::commands::format::Format;
 
@@ -94,14 +97,15 @@ impl Row {
 pub(super) fn table(rows: &[Row], status: Option<String>) -> Vec<String> {
     let head = ["NAME", "STATE", "FOR", "ZONE", "ADDRESS", "LAG"].map(String::from);
     let cells = Vec::from_iter(rows.iter().map(Row::cells));
-    let width = |column: usize| cells.iter().map(|row| row[column].chars().count()).max();
-    let columns = (0..head.len()).filter_map(|at| Some((at, width(at).filter(|&it| it > 0)?)));
-    let columns = Vec::from_iter(columns.map(|(at, width)| (at, width.max(head[at].len()))));
-    let line = |row: &[String; 6]| {
-        let cells = columns.iter().map(|&(at, width)| format!("{:<width$}  ", row[at]));
-        String::from_iter(cells).trim_end().to_owned()
-    };
-    let mut lines = Vec::from_iter([&head].into_iter().chain(&cells).map(line));
+    let has_zones = rows.iter().any(|row| row.member.zone.is_some());
+    let mut table = TabWriter::new(Vec::new());
+    for row in [&head].into_iter().chain(&cells) {
+        let shown = row.iter().zip(&head).filter(|(_, title)| has_zones || *title != "ZONE");
+        let line = Vec::from_iter(shown.map(|(cell, _)| &**cell)).join("\t");
+        writeln!(table, "{line}").expect("a vector takes all bytes");
+    }
+    let table = table.into_inner().expect("a vector takes all bytes");
+    let mut lines = Vec::from_iter(String::from_utf8_lossy(&table).lines().map(String::from));
 
     let name = |row: &Row| Format::Terminal.name(&row.member.name);
     let (me, others): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.is_me);
@@ -120,18 +124,13 @@ pub(super) fn table(rows: &[Row], status: Option<String>) -> Vec<String> {
 
 /// Breaks a line between words, and indents the further lines. A word that fits into no line stays whole.
 pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
-    let (mut lines, mut line, mut columns) = (Vec::new(), String::new(), 0);
-    for word in text.split_inclusive(' ') {
-        let length = word.trim_end().chars().count();
-        if length > 0 && columns > 0 && columns + length > width {
-            lines.push(line.trim_end().to_owned());
-            (line, columns) = (INDENT.to_owned(), INDENT.len());
-        }
-        line.push_str(word);
-        columns += word.chars().count();
-    }
-    lines.push(line);
-    lines
+    let options = Options::new(width)
+        .subsequent_indent(INDENT)
+        .break_words(false)
+        .word_separator(WordSeparator::AsciiSpace)
+        .word_splitter(WordSplitter::NoHyphenation)
+        .wrap_algorithm(WrapAlgorithm::FirstFit);
+    textwrap::wrap(text, options).into_iter().map(String::from).collect()
 }
 
 #[cfg(test)]
@@ -187,6 +186,15 @@ mod tests {
                 assert!(text.len() > width || lines == [&*text]);
             }
         }
+    }
+
+    #[test]
+    fn wide_characters_keep_the_columns_aligned() {
+        let mut rows = rows();
+        rows[0].member.zone = Some("東京都".into());
+        let lines = table(&rows, None);
+        assert_eq!(lines[0], "NAME  STATE        FOR    ZONE    ADDRESS           LAG");
+        assert_eq!(lines[1], "a     this node    15m    東京都  10.0.0.1:7000     0");
     }
 
     #[test]

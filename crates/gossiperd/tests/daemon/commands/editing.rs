@@ -167,7 +167,9 @@ fn an_import_accepts_and_refuses_the_same_files_as_the_clients() {
     let cases: Value = std::fs::read_to_string(path).unwrap().parse().unwrap();
     let shell = Shell::new();
     for text in cases["valid"].as_array().unwrap().iter().map(|it| it.as_str().unwrap()) {
-        let utf16 = |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect();
+        let utf16 = |order: fn(u16) -> [u8; 2]| {
+            format!("\u{feff}{text}").encode_utf16().flat_map(order).collect()
+        };
         for file in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
             assert_eq!(shell.with("import t --dry-run", file), "+ a: ü}\n+ b: \"\\xff\" (TTL 5ms)");
         }

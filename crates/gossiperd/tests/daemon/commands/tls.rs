@@ -36,14 +36,14 @@ fn commands_trust_the_authorities_in_the_ca_file() {
     let node = serve("node");
     let url = format!("https://{}", node.api.0);
 
-    for file in ["ca.crt", "ca.cer", "windows.crt"] {
+    for file in ["ca.crt", "ca.cer", "windows.crt", "utf16.crt"] {
         stdout(&["publish", "t", file, "--url", &url, "--ca-file", &path(file)], "");
     }
     let mut command = Command::new(GOSSIPERD);
     command.args(["subscribe", "t", "--reader", "r", "--history", "--url", &url]);
     let output = command.env("GOSSIPERD_CA_FILE", path("ca.crt")).output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    assert_eq!(output.stdout, b"ca.crt\nca.cer\nwindows.crt\n");
+    assert_eq!(output.stdout, b"ca.crt\nca.cer\nwindows.crt\nutf16.crt\n");
 
     // An agent reads the file again when it changes.
     stdout(&["set", "t", "k", "1", "--url", &url, "--ca-file", &path("ca.crt")], "");
@@ -63,7 +63,6 @@ fn commands_trust_the_authorities_in_the_ca_file() {
         (&url, "other.crt", "--ca-file names the authority"),
         (&url, "missing", "missing: No such file"),
         (&url, "ca.key", "ca.key: expected -----BEGIN CERTIFICATE"),
-        (&url, "utf16.crt", "utf16.crt: save it as PEM in UTF-8"),
         (&url, "junk.crt", "junk.crt: "),
         (&url.replace("127.0.0.1", "localhost"), "ca.crt", "the host in --url"),
         (&node.api.url(), "ca.crt", "nothing is encrypted"),
