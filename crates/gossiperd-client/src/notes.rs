@@ -13,6 +13,8 @@ static WARNED_OF: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// Prints a line to stderr. If that is closed, there is nothing left to do.
 pub fn note(line: &str) {
+    // Both streams may go to one place. If stdout fails, its next write reports that.
+    _ = gossiperd_process::output::flush();
     // Errors quote names and answers, which others have chosen.
     _ = writeln!(io::stderr(), "{}", escape::lines(line.as_bytes()));
 }

@@ -10,6 +10,7 @@ mod failover;
 mod node;
 mod search;
 mod status;
+mod trust_store;
 
 use std::sync::Mutex;
 use std::time::Duration;

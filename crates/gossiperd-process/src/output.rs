@@ -1,6 +1,8 @@
 //! Writes results to stdout.
 
-use std::io::{self, ErrorKind, Write as _};
+use std::cell::{Cell, RefCell};
+use std::io::{self, BufWriter, ErrorKind, Stdout, Write as _};
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use std::{future, thread};
@@ -12,7 +14,36 @@ use tokio::sync::oneshot;
 
 use crate::Failure;
 
+/// Linux's `PIPE_BUF`. A write of this size reaches a pipe in one piece, so the lines of two commands don't mix.
+const BUFFER_BYTES: usize = 4_096;
+
 static WRITTEN: AtomicU64 = AtomicU64::new(0);
+
+thread_local! {
+    /// It is empty unless [`buffered`] is polling its work. So no other thread ever waits for a full pipe because of it.
+    static BUFFER: RefCell<BufWriter<Stdout>> = RefCell::new(BufWriter::with_capacity(BUFFER_BYTES, io::stdout()));
+    static IS_BUFFERED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Lets the lines of `work` share their system calls. They are written whenever the work has to wait, so none is late.
+pub async fn buffered(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    let mut work = pin!(work);
+    future::poll_fn(|context| {
+        IS_BUFFERED.set(true);
+        let outcome = work.as_mut().poll(context);
+        IS_BUFFERED.set(false);
+        flush()?;
+        outcome
+    })
+    .await
+}
+
+/// Writes the lines that [`buffered`] has held back.
+pub fn flush() -> Result<(), Failure> {
+    let flush =
+        |out: &mut BufWriter<Stdout>| if out.buffer().is_empty() { Ok(()) } else { out.flush() };
+    BUFFER.with_borrow_mut(flush).map_err(failure)
+}
 
 /// Prints a line. A closed stdout is an error, so that a subscriber ends when its consumer does.
 pub fn print(line: impl AsRef<[u8]>) -> Result<(), Failure> {
@@ -21,8 +52,12 @@ pub fn print(line: impl AsRef<[u8]>) -> Result<(), Failure> {
 
 /// Writes exactly these bytes to stdout.
 pub fn write(bytes: &[u8]) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
-    out.write_all(bytes).and_then(|()| out.flush()).map_err(failure)?;
+    if IS_BUFFERED.get() {
+        BUFFER.with_borrow_mut(|out| out.write_all(bytes)).map_err(failure)?;
+    } else {
+        let mut out = io::stdout().lock();
+        out.write_all(bytes).and_then(|()| out.flush()).map_err(failure)?;
+    }
     WRITTEN.fetch_add(bytes.len() as u64, Ordering::Relaxed);
     Ok(())
 }
@@ -77,8 +112,9 @@ impl Pipe {
     }
 }
 
-/// If stdout is a file, waits until its contents are on disk.
+/// Flushes stdout. If it is a file, waits until its contents are on disk.
 pub fn sync() -> Result<(), Failure> {
+    flush()?;
     if is(FileType::RegularFile) {
         rustix::fs::fsync(io::stdout()).map_err(|error| failure(error.into()))?;
     }

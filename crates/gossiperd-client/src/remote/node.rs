@@ -12,6 +12,7 @@ use reqwest::{Request, Url};
 
 use super::credentials::authorities;
 use super::errors::cause;
+use super::trust_store::tls_config;
 use crate::notes::warn_once;
 use crate::{Failure, Target, lock, note};
 
@@ -54,7 +55,7 @@ impl Node {
                     "--ca-file has no effect, and nothing is encrypted: --url isn't https://";
                 warn_once("--ca-file", line);
             }
-            // Making a client reads all root certificates.
+            // Making a client reads `--ca-file`.
             let is_loopback = is_local(url.authority());
             let connector =
                 match nodes.iter().find(|it| is_local(it.url.authority()) == is_loopback) {
@@ -164,7 +165,7 @@ fn client(
     // iroh makes reqwest leave this choice to the program. If it was made already, that's fine.
     #[expect(deprecated, reason = "iroh uses it as well")]
     let provider = rustls::crypto::ring::default_provider();
-    _ = provider.install_default();
+    _ = provider.clone().install_default();
     let builder = || {
         let client = reqwest::Client::builder().redirect(redirects()).pool_idle_timeout(IDLE_MAX);
         // HTTP/2 would put a new stream on the connection that has just gone silent.
@@ -180,8 +181,7 @@ fn client(
             let client = builder().tls_certs_only(authorities(path)?).build();
             client.map_err(|error| format!("--ca-file {}: {}", path.display(), cause(&error)))?
         }
-        // Small containers have no root certificates, and plain HTTP needs none.
-        None => builder().build().or_else(|_| builder().tls_certs_only([]).build())?,
+        None => builder().tls_backend_preconfigured(tls_config(provider.into())?).build()?,
     })
 }
 

@@ -108,6 +108,11 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Whether each message has to go out by itself.
+    pub(super) fn has_pipe(&self) -> bool {
+        self.pipe.is_some()
+    }
+
     /// How many printed bytes are still in the pipe.
     pub(super) fn unread(&self) -> u64 {
         self.pipe.map_or(0, output::Pipe::unread)

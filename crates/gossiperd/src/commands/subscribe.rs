@@ -6,7 +6,7 @@ use gossiper_net::literal;
 use gossiperd_api::event::Event;
 use gossiperd_api::request::Beginning;
 use gossiperd_client::remote::Remote;
-use gossiperd_process::output::print;
+use gossiperd_process::output::{buffered, print};
 use reqwest::{Method, RequestBuilder};
 
 use super::follow::{Follower, explain};
@@ -48,7 +48,10 @@ pub(crate) async fn subscribe(args: SubscribeArgs) -> Result<(), Failure> {
         (false, true) => Some("messages"),
         (false, false) => Some("new messages; --from-start shows earlier ones, too"),
     };
-    follower.run(waits_for).await
+    match follower.reader.as_ref().is_some_and(Reader::has_pipe) {
+        true => follower.run(waits_for).await,
+        false => buffered(follower.run(waits_for)).await,
+    }
 }
 
 fn subscription(

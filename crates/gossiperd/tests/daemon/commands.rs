@@ -1,6 +1,7 @@
 //! The commands, as they are typed in a terminal.
 
 mod consumers;
+mod costs;
 mod distance;
 mod editing;
 mod failover;

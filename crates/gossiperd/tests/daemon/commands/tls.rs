@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 
+use super::scripts::stderr;
 use crate::skip;
 use crate::support::{Cluster, GOSSIPERD, Process, error_of, stdout, wait_until};
 
@@ -44,6 +45,18 @@ fn commands_trust_the_authorities_in_the_ca_file() {
     let output = command.env("GOSSIPERD_CA_FILE", path("ca.crt")).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     assert_eq!(output.stdout, b"ca.crt\nca.cer\nwindows.crt\nutf16.crt\n");
+
+    // Without the flag, the system's authorities count, which this variable names.
+    if cfg!(target_os = "linux") {
+        cluster.write("none.crt", "");
+        for (file, is_trusted) in [("ca.crt", true), ("other.crt", false), ("none.crt", false)] {
+            let mut command = Command::new(GOSSIPERD);
+            command.args(["members", "--url", &url]).env_remove("SSL_CERT_DIR");
+            let output = command.env("SSL_CERT_FILE", path(file)).output().unwrap();
+            assert_eq!(output.status.success(), is_trusted, "{file}: {output:?}");
+            assert_eq!(stderr(&output).contains("--ca-file names"), !is_trusted, "{output:?}");
+        }
+    }
 
     // An agent reads the file again when it changes.
     stdout(&["set", "t", "k", "1", "--url", &url, "--ca-file", &path("ca.crt")], "");
