@@ -44,6 +44,15 @@ async fn read<T: DeserializeOwned>(
     Ok(Some(values))
 }
 
+/// For a command that would take unreadable reports for a rollout without failures.
+pub async fn require_reports(node: &Remote, topic: &str) -> Result<(), Failure> {
+    let reports = topic_of_reports(topic);
+    match has_permission(node, "read", &reports).await? {
+        true => Ok(()),
+        false => Err(format!("the token lacks `read {reports}`").into()),
+    }
+}
+
 pub async fn reports(node: &Remote, topic: &str) -> Result<Vec<(String, Report)>, Failure> {
     Ok(read(node, &topic_of_reports(topic), "").await?.unwrap_or_default())
 }

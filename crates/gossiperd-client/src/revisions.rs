@@ -11,7 +11,7 @@ use reqwest::{Method, StatusCode};
 
 use crate::pages::{LIMIT, key_history};
 use crate::remote::{Remote, refusal};
-use crate::{Failure, agents, note};
+use crate::{Failure, agents};
 
 /// A new machine looks at this many changes of a key.
 const HISTORY_MAX: usize = 100;
@@ -48,8 +48,8 @@ pub async fn each_file(
     }
 }
 
-/// The node names these even to a token that can't read the reports. If the topic is too large for an overview, the command
-/// reads what it may.
+/// The node names these even to a token that can't read the reports. If the topic is too large for an overview, the token
+/// must be able to read them.
 pub async fn rejected_values(
     node: &Remote,
     topic: &str,
@@ -59,13 +59,9 @@ pub async fn rejected_values(
         Err(error) if refusal(&error) == Some(StatusCode::INSUFFICIENT_STORAGE) => {}
         overview => return Ok(overview?.rejected),
     }
+    agents::require_reports(node, topic).await?;
     let (reports, departures) =
         (agents::reports(node, topic).await?, agents::departures(node, topic, None).await?);
-    if reports.is_empty() {
-        note(
-            "warning: this token sees no reports at this node, so values that an agent has rejected are released, too",
-        );
-    }
     Ok(gossiperd_api::rollout::rejected_values(changes, &reports, &departures, |_, _| false))
 }
 

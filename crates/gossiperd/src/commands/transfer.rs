@@ -8,10 +8,10 @@ use std::path::Path;
 use gossiper_net::{Export, ExportEntry, ImportOptions, ImportPlan, ImportStep};
 use gossiperd_api::rollout::Holds;
 use gossiperd_api::{KeyEntry, Message, PAYLOAD_MAX};
-use gossiperd_client::note;
 use gossiperd_client::pages::KeyList;
 use gossiperd_client::remote::{Remote, add_advice};
 use gossiperd_client::write::{Condition, Write};
+use gossiperd_client::{agents, note};
 use gossiperd_process::output::{check_close, print};
 
 use super::applied::{self, Waiter, Written, repeats};
@@ -137,6 +137,11 @@ pub(super) async fn import_keys(
     warn_if_pattern(&args.topic);
     let node = writer(&args.client, args.reach)?;
     if_interrupted("interrupted before anything was changed");
+    if args.retry.repeat {
+        agents::require_reports(&node, &args.topic).await.map_err(|error| {
+            format!("nothing is changed, because --repeat can't find the blocked changes: {error}")
+        })?;
+    }
     let base = base.as_ref().map(Base::new);
     let waiter = Waiter::open(&args.wait, &args.client, &args.topic).await?;
     let listed =

@@ -126,6 +126,20 @@ fn only_an_upload_with_repeat_tries_its_rejected_values_and_removals_again() {
     assert_eq!(node.api.payloads("t").len(), count);
 }
 
+#[test]
+fn repeat_fails_with_a_token_that_cannot_see_what_is_blocked() {
+    let cluster = Cluster::new();
+    cluster.write("token", "pipeline-0123456789abcdef");
+    cluster.write("tokens", "token pipeline-0123456789abcdef\nread t\nwrite t\n");
+    let node = cluster.node_in_memory("a", &["--token-file", &cluster.path("tokens")]);
+    let import = ["import", "t", "--url", &node.api.url(), "--token-file", &cluster.path("token")];
+    let line = r#"{"key":"k","payload":"v"}"#;
+    let error =
+        String::from_utf8(run(&[&import[..], &["--repeat"]].concat(), line).stderr).unwrap();
+    assert!(error.contains("the token lacks `read t.applied`"), "{error}");
+    assert_eq!(stdout(&import, line), ["+ k: (1 byte)"]);
+}
+
 /// Runs a command that must succeed in a terminal, and returns the screen.
 fn screen(script: &Path, arguments: &[&str]) -> String {
     let line = shlex::try_join([GOSSIPERD].iter().chain(arguments).copied()).unwrap();
