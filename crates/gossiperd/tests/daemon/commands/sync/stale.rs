@@ -86,3 +86,26 @@ fn an_upload_compares_again_once_its_node_is_current() {
     assert!(upload.0.wait().unwrap().success());
     assert_eq!(stdout(&["keys", "t", &url], ""), ["site=good"]);
 }
+
+#[test]
+#[ignore = "waits for 30 seconds; .ci/slow runs it"]
+fn slow_an_import_writes_nothing_at_a_node_that_has_never_had_the_data() {
+    let cluster = Cluster::new();
+    let mut seed = cluster.node("a", &[]);
+    set(&seed, "site", "good");
+    seed.stop();
+    let empty = cluster.node("b", &["--join", &seed.address]);
+    cluster.write("file", r#"{"key":"site","payload":"good"}"#);
+    let import = ["import", "t", &cluster.path("file"), "--url", &empty.api.url()];
+    let mut command = Command::new(GOSSIPERD);
+    command.args(import).arg("--timeout=2m").stderr(Stdio::piped());
+    let mut patient = Process(command.spawn().unwrap());
+    let mut notes = BufReader::new(patient.0.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(notes.any(|line| line.starts_with("waiting up to 2m for a current node")));
+
+    let error = error_of(&[&import[..], &["--timeout=5s"]].concat());
+    assert!(error.ends_with("Nothing was written\n"), "{error}");
+    seed.start();
+    assert_eq!(notes.last().unwrap(), "0 added, 0 changed, 0 removed, 1 unchanged");
+    assert!(patient.0.wait().unwrap().success());
+}
