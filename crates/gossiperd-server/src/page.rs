@@ -11,6 +11,8 @@ const STYLE: &str = concat!(include_str!("page/base.css"), include_str!("page/pa
 const SCRIPT: &str = concat!(
     include_str!("page/base.js"),
     include_str!("page/api.js"),
+    include_str!("page/results.js"),
+    include_str!("page/writer.js"),
     include_str!("page/tree.js"),
     include_str!("page/zones.js"),
     include_str!("page/troubles.js"),
@@ -25,6 +27,8 @@ const SCRIPT: &str = concat!(
     include_str!("page/agents.js"),
     include_str!("page/history.js"),
     include_str!("page/editor.js"),
+    include_str!("page/conflicts.js"),
+    include_str!("page/post.js"),
     include_str!("page/topics.js"),
     include_str!("page/link.js"),
     include_str!("page/main.js"),

@@ -27,7 +27,7 @@ export async function refreshPermissions() {
 
 function showPermissions(name, found) {
   [permittedTopic, permissions] = [name, found];
-  $("write").hidden = !may("write");
+  $("add-key").hidden = $("post").hidden = !may("write");
   $("remove-topic").hidden = !may("admin");
   showTopic();
 }

@@ -1,7 +1,7 @@
 // The `sync` agents of the open topic, and which changes they have applied. `rollout/report.rs` has
 // the format of their reports.
 
-/* global $, ROWS, action, api, byName, clock, count, duration, el, num, permissionsFor, refreshRollout, rolloutSummary, say, shortened, showKeyHistory, showTopic, stageRevision, topic, update */
+/* global $, ROWS, Writer, api, byName, clock, count, duration, el, may, num, permissionsFor, refreshRollout, reporting, rolloutSummary, shortened, showKeyHistory, showTopic, stageRevision, topic, update */
 
 /** The key that `gossiperd override` sets. It is no file. */
 const OVERRIDE_KEY = ".gossiper-sync/override";
@@ -49,7 +49,7 @@ export async function refreshAgents() {
     reports = { topic: name, agents: [], permissions, seesHeartbeats: ofHeartbeats.includes("read"), heartbeatsAt: 0 };
   }
   const known = reports;
-  if (!known.permissions.includes("read")) return;
+  if (!known.permissions.includes("read")) return refreshOverviewOnly(known);
   const newestId = (await api("GET", ["topics", `${known.topic}.applied`, "newest"], { limit: 1 })).messages[0]?.id ?? null;
   const hasNews = newestId !== known.newestId;
   const all = hasNews ? (await allKeys(`${known.topic}.applied`)).map(parseReport) : known.agents;
@@ -61,9 +61,17 @@ export async function refreshAgents() {
     known.alive = Map.groupBy(names, (it) => it);
   }
   Object.assign(known, { newestId, agents: all, heartbeatsAt: Date.now() });
-  await refreshRollout(known);
+  await refreshRollout(known, all.length > 0);
   showTopic();
   showKeyHistory();
+}
+
+/** A token that may read the topic, but not the reports, still learns which values the agents have rejected. */
+async function refreshOverviewOnly(known) {
+  if (!may("read") || Date.now() - known.heartbeatsAt < HEARTBEATS_EVERY) return;
+  known.heartbeatsAt = Date.now();
+  await refreshRollout(known, true);
+  showAgents();
 }
 
 /** A large report lists most changes only by id. */
@@ -156,20 +164,23 @@ function describeAgent({ name, heartbeats, keys, rollout }) {
   return { tone, text: `${culprit ? `${culprit} ` : ""}${words}${reason ? `: ${reason}` : ""}` };
 }
 
+const agentRemover = new Writer();
+
 async function removeAgent(name) {
   if (!confirm(`Stop counting the agent “${name}”? If it still runs, it comes back with its next report.`)) return;
-  await api("DELETE", ["topics", `${topic}.applied`, "keys", name]);
-  say($("done"), `Removed the agent “${name}”.`);
-  $("topic-name").focus();
-  await refreshAgents();
+  await reporting(`Removing the agent “${name}”…`, async () => {
+    await agentRemover.send("DELETE", ["topics", `${topic}.applied`, "keys", name]);
+    $("topic-name").focus({ preventScroll: true });
+    return `Removed the agent “${name}”.`;
+  });
 }
 
 export function showAgents() {
-  $("agents").hidden = reports.topic !== topic || !reports.agents.length;
+  $("agents").hidden = reports.topic !== topic || !(reports.agents.length || reports.overview?.rejected.length);
   update($("rollout"), rolloutSummary(reports.overview));
   update($("agent-list"), agentRows(describeAgent, ({ name, time_ms }) => [
     time_ms && el("span", { class: "small" }, `reported ${clock(time_ms)}`),
     reports.permissions.includes("write") &&
-      el("button", { "aria-label": `Remove the agent: ${name}`, onclick: action("topic-error", () => removeAgent(name)) }, "Remove"),
+      el("button", { "aria-label": `Remove the agent: ${name}`, onclick: () => removeAgent(name) }, "Remove"),
   ], reports.overview));
 }

@@ -17,17 +17,15 @@ function stored(storage, name, value) {
 const storedToken = (value) => stored("sessionStorage", `token for ${API}`, value);
 let token = storedToken();
 
-/** `path` is a list of names, which may have any characters. */
-async function api(method, path, query = {}, body, condition = {}) {
+/** `path` is a list of names, which may have any characters. If the node doesn't answer, the error's `status` is 0. */
+async function api(method, path, query = {}, body, extraHeaders = {}) {
   // The browser would resolve them, and send the request to another route.
   if (path.includes(".") || path.includes("..")) throw new Error("URLs can't carry the names “.” and “..”");
   const url = new URL(API + path.map(encodeURIComponent).join("/"));
   url.search = new URLSearchParams(Object.entries(query).filter(([, value]) => value));
-  // Behind a load balancer, an older node refuses this parameter, where it might ignore the condition.
-  if (Object.keys(condition).length) url.searchParams.set("conditional", "true");
-  const headers = token ? { ...condition, Authorization: `Bearer ${token}` } : condition;
+  const headers = token ? { ...extraHeaders, Authorization: `Bearer ${token}` } : extraHeaders;
   const options = { method, headers, body, cache: "no-store", redirect: "error", signal: AbortSignal.timeout(PATIENCE_MS) };
-  const silence = () => Promise.reject(new Error("the node doesn't answer"));
+  const silence = () => Promise.reject(Object.assign(new Error("the node doesn't answer"), { status: 0 }));
   const response = await fetch(url, options).catch(silence);
   const answer = await response.json().catch((error) => (error instanceof SyntaxError ? null : silence()));
   if (path[0] === "cluster") showStatus(response.headers, !answer?.storage_error);

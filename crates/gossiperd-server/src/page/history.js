@@ -1,12 +1,17 @@
 // The dialog with one key's history: authors, conflicts, diffs, and Restore.
 
-/* global $, action, api, appliedRows, clock, conditionOn, diffView, duration, el, lifetimeOf, may, originOf, payloadText, reloadLists, say, sentence, shortened, topic, update */
+/* global $, Writer, api, appliedRows, clock, diffView, duration, el, isSameValue, may, originOf, payloadText, reloadLists, report, reporting, say, sentence, shortened, showLink, topic, update */
 
 const HISTORY_PAGE = 10;
 /** A binary value shows this many bytes. */
 const HISTORY_BYTES = 240;
 
-/** The open history. Its `changes` are newest first, and `whole` has the ids of those shown without a diff. */
+/**
+ * The open history. Its `changes` are newest first, and `whole` has the ids of those shown without a diff.
+ *
+ * `seen` is the key's value as the operator knows it: from opening the dialog, from Restore, or from asking for a newer
+ * change. A change that merely arrives in the list isn't seen, because the top of the list may be out of view.
+ */
 let viewed = null;
 
 /** Returns up to `wanted` changes of a key, and whether there are older ones. */
@@ -23,16 +28,16 @@ async function readHistory(name, key, wanted) {
 /** The change that gives a key its value, if it has one. */
 const currentOf = (changes) => changes.find((it) => it.current && !it.removed);
 
-/** The newest change of a key, and the same as `current` if it is a value. */
-export async function readKey(name, key) {
-  const { changes } = await readHistory(name, key, 1);
-  return { last: changes[0], current: currentOf(changes) };
+/** A key's newest `changes`. `last` is the first of them, and the same as `current` if it is a value. */
+export async function readKey(name, key, depth = 1) {
+  const { changes } = await readHistory(name, key, depth);
+  return { changes, last: changes[0], current: currentOf(changes) };
 }
 
 export async function openKeyHistory(key) {
-  viewed = { topic, key, wanted: HISTORY_PAGE, changes: [], whole: new Set() };
+  viewed = { topic, key, wanted: HISTORY_PAGE, changes: [], whole: new Set(), writer: new Writer() };
   say($("key-name"), key);
-  for (const id of ["key-error", "key-done"]) say($(id), "");
+  showLink(topic, key);
   showKeyHistory();
   $("key-history").showModal();
   await refreshKeyHistory();
@@ -45,20 +50,35 @@ export async function refreshKeyHistory() {
   try {
     // The oldest change that is shown needs the one before it for its diff.
     const found = await readHistory(history.topic, history.key, history.wanted + 1);
-    if (history.request === request) Object.assign(history, found, { isLoaded: true });
+    if (history.request !== request) return;
+    if (!history.isLoaded) history.seen = currentOf(found.changes);
+    Object.assign(history, found, { isLoaded: true, error: undefined });
+    const own = await history.writer.findStored(history.topic, history.key);
+    if (own) {
+      history.writer.reset();
+      history.seen = { ...own.value, id: own.id };
+      report("up", `Restored “${history.key}”.`);
+    }
   } catch (error) {
-    say($("key-error"), sentence(error));
+    history.error = sentence(error);
   }
   showKeyHistory();
 }
 
+/** Whether the page must read the key even if the topic has no news. */
+export const hasHistoryFailed = () => Boolean(viewed?.error);
+
 export function showKeyHistory() {
   if (!viewed) return;
-  const { key, changes, wanted, isLoaded } = viewed;
+  const { key, changes, wanted, isLoaded, seen, error } = viewed;
+  const [last] = changes;
+  $("key-news").hidden = !last || isSameValue(currentOf(changes), seen);
+  const news = currentOf(changes) || last?.removed ? `was changed ${originOf(last)} at ${clock(last.time_ms)}` : "has expired";
+  say($("key-news-text"), $("key-news").hidden ? "" : `Since you opened this history, the key ${news}.`);
   update($("key-agents"), changes.length ? appliedRows(key, changes[0]) : []);
   update($("key-changes"), changes.slice(0, wanted).map((it, at) => changeRow(it, changes[at + 1])));
   $("key-more").hidden = changes.length <= wanted;
-  say($("key-note"), isLoaded && !changes.length ? "This node has no change of this key." : "");
+  say($("key-note"), error ?? (isLoaded && !changes.length ? "This node has no change of this key." : ""));
 }
 
 function changeRow(change, previous) {
@@ -81,7 +101,7 @@ function changeRow(change, previous) {
       "span",
       { class: "buttons" },
       hasDiff && button(showsDiff ? "Show value" : "Show diff", toggle),
-      may("write") && !current && !removed && !change.damaged && button("Restore", action("key-error", () => restore(change))),
+      may("write") && !current && !removed && !change.damaged && button("Restore", () => restore(change)),
     ),
     conflict_with.length > 0 && el("p", { class: "small" }, conflictText(conflict_with)),
     showsDiff ? diffView(previous.payload, change.payload) : valueView(change),
@@ -103,26 +123,34 @@ export function valueView(change) {
 }
 
 async function restore(change) {
-  const { topic: name, key, changes } = viewed;
+  const history = viewed;
+  const { topic: name, key, seen, writer } = history;
   if (!confirm(`Set “${key}” to its value of ${clock(change.time_ms)}, at every node?`)) return;
-  const body = change.payload ?? Uint8Array.from(atob(change.payload_base64), (char) => char.charCodeAt(0));
-  say($("key-done"), "");
-  try {
-    await api("PUT", ["topics", name, "keys", key], lifetimeOf(change), body, conditionOn(currentOf(changes)));
-    say($("key-done"), `Restored the value of ${clock(change.time_ms)}.`);
-  } catch (error) {
-    throw error.status === 412 ? new Error("nothing is restored, because the key has just changed. Look at that change first") : error;
-  } finally {
-    reloadLists();
-    await refreshKeyHistory();
-  }
+  await reporting("Restoring…", async () => {
+    const id = await writer.change(name, key, seen, change).catch((error) => {
+      throw error.rival ? new Error("nothing is restored, because the key has changed. Look at that change first") : error;
+    });
+    history.seen = { ...change, id };
+    return `Restored “${key}” to its value of ${clock(change.time_ms)}.`;
+  });
+  reloadLists();
+  await refreshKeyHistory();
 }
 
+$("key-show-news").onclick = () => {
+  viewed.seen = currentOf(viewed.changes);
+  showKeyHistory();
+  $("key-changes").focus({ preventScroll: true });
+  $("key-history").scrollTo(0, 0);
+};
 $("key-more").onclick = () => {
   viewed.wanted += HISTORY_PAGE;
   refreshKeyHistory();
 };
 $("key-close").onclick = () => $("key-history").close();
 $("key-history").onclose = () => {
-  if (!$("key-history").open) viewed = null;
+  if ($("key-history").open) return;
+  viewed = null;
+  say($("key-result"), "");
+  showLink(topic);
 };

@@ -1,12 +1,31 @@
 // The page's URL names the open topic and key, so that a runbook can link to a flag: `?topic=flags&key=checkout`.
 
-/* global $, draft, openTopic, readKey, refreshPermissions, searchTopic, topic, whyNotEditable */
+/* global $, clearPost, closeEditor, hasUnsavedEdit, hasUnsentPost, may, openEditor, openTopic, readKey, refreshPermissions, report, searchTopic, sentence, topic, whyNotEditable */
 
+/** @param {string} name @param {string} [key] */
+const linkTo = (name, key) => `?${new URLSearchParams({ topic: name, ...(key && { key }) })}`;
+
+/** @param {string} name @param {string} [key] */
 export function showLink(name, key) {
-  history.replaceState(null, "", `?${new URLSearchParams({ topic: name, ...(key && { key }) })}`);
+  history.replaceState({ topic: name }, "", linkTo(name, key));
 }
 
-/** Opens the topic in the URL, and puts the value of its key into the form. Returns whether the URL has a topic. */
+/** Names another topic in the URL, and lets Back return to the open topic. @param {string} name */
+export function pushLink(name) {
+  if (topic === null || name === topic) return showLink(name);
+  history.replaceState({ topic }, "");
+  history.pushState({ topic: name }, "", linkTo(name));
+}
+
+/** Discards what the operator has typed for the open topic, after a question. Returns whether the operator has agreed. */
+export function mayLeaveTopic() {
+  if (!closeEditor()) return false;
+  if (hasUnsentPost() && !confirm(`Discard the message that you have typed for “${topic}”?`)) return false;
+  clearPost();
+  return true;
+}
+
+/** Opens the topic in the URL, and the editor for its key. Returns whether the URL has a topic. */
 export async function followLink() {
   const query = new URLSearchParams(location.search);
   const [name, key] = [query.get("topic"), query.get("key")];
@@ -17,14 +36,32 @@ export async function followLink() {
   if (key) {
     $("search").value = key;
     searchTopic();
-    // The lists say why a key can't be read.
-    const { current } = await readKey(name, key).catch(() => ({}));
-    const isUntouched = name === topic && !$("key").value && !$("payload").value;
-    if (isUntouched && !(current && whyNotEditable({ ...current, key }))) draft(key, current);
   }
-  // The permissions reveal the form. Without it, the page may be too short to scroll this far.
-  await refreshPermissions().catch(console.warn);
-  if (key && !$("write").hidden) $("write").scrollIntoView({ block: "center" });
-  else $("topic").scrollIntoView();
+  try {
+    await refreshPermissions();
+    $("topic").scrollIntoView();
+    if (key) await editLinkedKey(name, key);
+  } catch (error) {
+    report("trouble", sentence(error));
+  }
   return true;
 }
+
+/** @param {string} name @param {string} key */
+async function editLinkedKey(name, key) {
+  const current = may("read") ? (await readKey(name, key)).current : undefined;
+  if (name !== topic || $("key-history").open) return;
+  const whyNot = whyNotEditable({ key, ...(current ?? { payload: "" }) });
+  if (!may("write")) report("behind", `This token can't write to “${name}”, so you can't edit “${key}”.`);
+  else if (whyNot) report("behind", `“${key}” ${whyNot}, so change it with “gossiperd set”.`);
+  else openEditor(key, current);
+}
+
+addEventListener("popstate", ({ state }) => {
+  const name = state?.topic ?? new URLSearchParams(location.search).get("topic");
+  if (!name || topic === null || name === topic) return;
+  if (!mayLeaveTopic()) return history.pushState({ topic }, "", linkTo(topic));
+  $("key-history").close();
+  openTopic(name);
+});
+addEventListener("beforeunload", (event) => (hasUnsavedEdit() || hasUnsentPost()) && event.preventDefault());

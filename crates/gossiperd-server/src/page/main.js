@@ -20,16 +20,25 @@ $("theme").onclick = () => {
   showTheme();
 };
 
+function forgetToken() {
+  token = storedToken("");
+  forgetSaved();
+}
+
 function askForToken() {
   say($("token-error"), token ? "The node doesn't accept this token." : "");
-  token = storedToken("");
-  // Nothing that the old token has read stays on the page.
+  // Nothing that the old token has read stays on the page. A revoked token is refused again after the reload.
   if (cluster.size) location.reload();
+  else forgetToken();
   $("sign-in").hidden = false;
   $("token").focus();
 }
 
-$("sign-out").onclick = askForToken;
+$("sign-out").onclick = () => {
+  if (!mayLeaveTopic()) return;
+  forgetToken();
+  askForToken();
+};
 $("sign-in").onsubmit = (event) => {
   event.preventDefault();
   token = storedToken($("token").value.trim());
@@ -43,6 +52,7 @@ function showProblem(problem) {
   document.body.classList.toggle("offline", Boolean(problem));
   if (problem) showNoContact();
   if (problem) say($("status"), "");
+  showEditor();
 }
 
 async function watchCluster() {
@@ -70,5 +80,12 @@ async function repeat(refresh) {
   setTimeout(repeat, REFRESH_MS, refresh);
 }
 
+const refreshDialogs = onNews(
+  () => $("editor").open || $("key-history").open,
+  () => Promise.all([refreshEditor(), refreshKeyHistory()]),
+  () => awaitsOwnWrite() || hasHistoryFailed(),
+);
+
 showTheme();
 for (const refresh of [watchCluster, refreshWay, refreshTopics, refreshAgents, refreshBlockedRollouts, refreshPublishing]) repeat(refresh);
+for (const refresh of [refreshDialogs, onNews(hasSavedKeys, refreshConflicts, hasUncheckedKeys)]) repeat(refresh);

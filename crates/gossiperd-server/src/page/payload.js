@@ -4,11 +4,11 @@
 const PREVIEW = 240;
 const INDENT_MAX = 20;
 
-function hex({ payload, payload_base64 }, max) {
+function hex({ payload, payload_base64 = "" }, max) {
   const bytes = payload === undefined
-    ? Uint8Array.from(atob(payload_base64).slice(0, max), (char) => char.charCodeAt(0))
-    : new TextEncoder().encode(payload.slice(0, max));
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
+    ? bytesWithoutPrivateKeys(Uint8Array.fromBase64(payload_base64), max)
+    : new TextEncoder().encode(hidePrivateKeys(payload).slice(0, max));
+  return bytes.toHex().replace(/..\B/g, "$& ");
 }
 
 /** Indents JSON, and leaves other text alone. `JSON.stringify` would round large numbers. */
@@ -30,9 +30,9 @@ function indented(text) {
 
 /** The result may end early, but only after more than `max` characters. */
 function payloadText(message, format, max) {
-  message = withoutPrivateKeys(message);
   if (format === "bytes" || message.payload === undefined) return hex(message, max);
-  return format === "json" ? indented(message.payload) : message.payload;
+  const text = hidePrivateKeys(message.payload);
+  return format === "json" ? indented(text) : text;
 }
 
 /** Points out what can't be seen, such as the line break that `echo` adds. */

@@ -1,6 +1,6 @@
 // The rollout of the open topic, as `gossiperd rollout` prints it. `rollout/overview.rs` has the format.
 
-/* global ROWS, api, count, el, shortened */
+/* global API, ROWS, api, causeOfRejection, count, el, noteRollout, shortened */
 
 /** The node reads the whole topic for an answer. The page spends about one part in this many of its time on that. */
 const ROLLOUT_FACTOR = 20;
@@ -15,12 +15,13 @@ const revisionName = (id) => el("code", { title: id }, id.slice(0, 8));
 const goneAgents = (stages) => stages.flatMap((it) => it.machines).filter((it) => it.state === "gone").map((it) => it.name);
 
 /** Puts the node's overview into `known`. A topic beyond the limits has none. */
-export async function refreshRollout(known) {
+export async function refreshRollout(known, mayHaveAgents) {
   const start = performance.now();
   if (start < known.nextOverview) return;
   try {
-    known.overview = known.agents.length ? await api("GET", ["topics", known.topic, "rollout"]) : null;
+    known.overview = mayHaveAgents ? await api("GET", ["topics", known.topic, "rollout"]) : null;
     known.overviewError = null;
+    noteRollout(known.topic, known.overview);
   } catch (error) {
     known.overview = null;
     known.overviewError = error.message;
@@ -31,21 +32,29 @@ export async function refreshRollout(known) {
   known.nextOverview = start + Math.min(ROLLOUT_PAUSE_MAX, (performance.now() - start) * ROLLOUT_FACTOR);
 }
 
+/** Makes a command ask the node that has served the page. @param {string} command */
+function withUrl(command) {
+  const url = API.slice(0, -"/v1/".length);
+  const quoted = /^[\w:/.-]+$/.test(url) ? url : `'${url.replaceAll("'", "%27")}'`;
+  return command.replace(/^gossiperd \S+/, (start) => `${start} --url ${quoted}`);
+}
+
 /** The topic's revision, what holds it, the stages without agents, mistakes in the flags, and the commands that help. */
 export function rolloutSummary(overview) {
   if (!overview) return [];
-  const { revision, files, stages, warnings, remedies } = overview;
+  const { revision, files, rejected, stages, warnings, remedies } = overview;
   const left = stages.flatMap((stage) => stage.machines.filter((it) => it.state === "left")
     .map((it) => `${it.name} has left the stage ${stage.name} after this revision failed there: ${it.reason}`));
   const empty = stages.filter((it) => it.machines.every(({ state }) => ["left", "gone"].includes(state))).map((it) => `The stage ${it.name} has no agent.`);
   const gone = goneAgents(stages).join(", ");
+  const unexplained = stages.length || !rejected.length ? [] : [`The rollout is blocked, because ${causeOfRejection(rejected)}.`];
   const waiting = stages.find((it) => it.held);
   return [
     el("p", {}, "The topic has the revision ", revisionName(revision), `, with ${count(files, "file")}.`),
     ...(waiting ? [el("p", { class: "dot behind" }, el("b", {}, `The stage ${waiting.name} is held:`), ` ${shortened(waiting.held, 1200)}`)] : []),
-    ...[...empty, ...left, ...warnings.map((it) => `Warning: ${it}.`)].map((it) => el("p", { class: "dot trouble" }, shortened(it, 1200))),
+    ...[...unexplained, ...empty, ...left, ...warnings.map((it) => `Warning: ${it}.`)].map((it) => el("p", { class: "dot trouble" }, shortened(it, 1200))),
     ...(gone ? [el("p", { class: "small" }, `These dead agents no longer count: ${shortened(gone, 1200)}`)] : []),
-    ...remedies.map(({ advice, command }) => el("p", { class: "remedy" }, `${advice}:`, el("code", {}, command))),
+    ...remedies.map(({ advice, command }) => el("p", { class: "remedy" }, `${advice}:`, el("code", {}, withUrl(command)))),
   ];
 }
 

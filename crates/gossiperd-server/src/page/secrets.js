@@ -26,10 +26,13 @@ export function hidePrivateKeys(text, numbers = new Map()) {
 }
 
 /**
- * A message's payload as a list may show it.
- * @param {{payload?: string, payload_base64?: string}} message
- * @returns {{payload?: string, payload_base64?: string}}
+ * The first `max` bytes of a binary payload, as a list may show them.
+ * @param {Uint8Array} bytes
+ * @param {number} max
+ * @returns {Uint8Array}
  */
-export function withoutPrivateKeys({ payload, payload_base64 = "" }) {
-  return payload === undefined ? { payload_base64: btoa(hidePrivateKeys(atob(payload_base64))) } : { payload: hidePrivateKeys(payload) };
+export function bytesWithoutPrivateKeys(bytes, max) {
+  // Each byte becomes the character with the same number.
+  const text = new TextDecoder("utf-16le").decode(new Uint16Array(bytes));
+  return Uint8Array.from(hidePrivateKeys(text).slice(0, max), (char) => char.charCodeAt(0));
 }

@@ -21,8 +21,9 @@ class List {
     box.append(this.list, this.note, this.more);
   }
 
-  open(path, contains, whenEmpty) {
-    Object.assign(this, { path, contains, whenEmpty, wanted: FIRST_ROWS, items: [] });
+  /** `findExact` returns the item whose name is `contains`, if there is one. That item comes first. */
+  open(path, contains, whenEmpty, findExact) {
+    Object.assign(this, { path, contains, whenEmpty, findExact, wanted: FIRST_ROWS, items: [], exact: undefined, isComplete: false });
     this.show();
     return this.load();
   }
@@ -36,6 +37,7 @@ class List {
   async load(items = [], next) {
     const run = (this.run = {});
     try {
+      const exact = this.contains ? await this.findExact?.(this.contains) : undefined;
       for (let goesOn = true; goesOn; ) {
         const page = await api("GET", this.path, { after: next, contains: this.contains, limit: this.wanted - items.length });
         if (run !== this.run) return;
@@ -43,7 +45,7 @@ class List {
         const bytes = items.reduce((sum, it) => sum + (it.payload ?? it.payload_base64 ?? "").length, 0);
         goesOn = page.more && items.length < this.wanted && (bytes < LIST_BYTES || items.length < this.items.length);
         if (goesOn && items.length < this.items.length) continue;
-        Object.assign(this, { items, next, hasFailed: false });
+        Object.assign(this, { items, next, exact, isComplete: !page.more, hasFailed: false });
         this.show();
         if (document.activeElement === this.more && (goesOn || !page.more)) this.list.focus({ preventScroll: true });
         this.more.hidden = goesOn || !page.more;
@@ -57,8 +59,14 @@ class List {
     this.run = null;
   }
 
+  /** The items in the order of their rows. */
+  get shown() {
+    const { exact, items } = this;
+    return exact ? [exact, ...items.filter((it) => (it.key ?? it.name) !== this.contains)] : items;
+  }
+
   show() {
-    update(this.list, this.items.map(this.row));
+    update(this.list, this.shown.map(this.row));
     this.onShow?.();
   }
 }
@@ -68,16 +76,34 @@ let topic = null;
 const expanded = new Set();
 /** The newest message at the last look. During a search, the history may not show it. */
 let newestId;
-/** The newest message when the draft and the open history were last compared with their keys. */
-let comparedId;
+/** The open topic, if this node has nothing in it. */
+let newTopic = null;
+const isNewTopic = () => topic === newTopic;
+const remover = new Writer();
+
+/** The API lists topics only after a name, so this asks for the first one after the name just before `name`. */
+async function findTopic(name) {
+  const chars = [...name];
+  const before = String.fromCodePoint(Math.max(0, chars.pop().codePointAt(0) - 1), 0x10ffff);
+  const { topics } = await api("GET", ["topics"], { after: chars.join("") + before, limit: 1 });
+  return topics.find((it) => it.name === name);
+}
+
+async function findKey(name, key) {
+  const { keys } = await api("GET", ["topics", name, "keys"], { prefix: key, limit: 1 });
+  return keys.find((it) => it.key === key);
+}
 
 const topicList = new List($("topic-list"), "topics", ({ name, keys, messages }) => {
   const counts = el("span", { class: "small" }, keys && `${count(keys, "value")} · `, count(messages, "message"));
   const props = { "aria-current": name === topic && "true", onclick: () => chooseTopic(name) };
   return el("li", { "data-key": name }, el("button", props, el("b", {}, name), counts));
+}, showNewTopicButton);
+const valueList = new List($("values"), "keys", (it) => (it.damaged ? damagedRow(it) : messageRow(it, true)), () => {
+  showAgents();
+  showConflictsWithoutRow(valueList.shown);
 });
-const valueList = new List($("values"), "keys", (it) => (it.damaged ? damagedRow(it) : messageRow(it, true)), showAgents);
-const messageList = new List($("messages"), "messages", (it) => messageRow(it, false));
+const messageList = new List($("messages"), "messages", (it) => messageRow(it, false), () => recognizePost(messageList.items));
 
 function messageRow(message, isValue) {
   const { id, key, time_ms, lifetime_ms, removed, payload_base64 } = message;
@@ -99,23 +125,21 @@ function messageRow(message, isValue) {
       await trace(id, what).finally(() => $("way").scrollIntoView());
       $("story").focus({ preventScroll: true });
     })),
-    key && button(isValue ? "History" : "Key's history", () => {
-      showLink(topic, key);
-      openKeyHistory(key);
-    }),
+    key && button(isValue ? "History" : "Key's history", () => openKeyHistory(key)),
     mayChange && !whyNot && button("Edit", () => {
       showLink(topic, key);
-      draft(key, message);
-      $("payload").focus();
+      openEditor(key, message);
     }),
-    mayChange && button("Remove", action("topic-error", () => remove(`the key “${key}”`, ["keys", key], conditionOn(message)))),
+    mayChange && button("Remove", () => removeKey(message)),
   ];
   return el(
     "li",
     { class: "item", "data-key": isValue ? key : id, "data-id": id },
     el("pre", {}, key && [el("bdi", { class: "key" }, key), isValue ? " = " : removed ? " " : el("i", {}, " was set to ")], payload),
+    !isValue && conflictBadge(message),
     el("span", { class: "small" }, facts.filter(Boolean).join(" · "), applied && [" · ", applied]),
     el("span", { class: "buttons" }, buttons),
+    isValue && conflictNotice(key),
   );
 }
 
@@ -134,34 +158,60 @@ function openTopic(name) {
   $("topic").hidden = false;
   $("search").value = "";
   say($("topic-name"), name);
-  for (const id of ["topic-error", "done"]) say($(id), "");
-  draft();
+  say($("topic-note"), "");
   topicList.show();
   searchTopic();
-  refreshPermissions().catch(console.warn);
+  refreshPermissions().then(refreshNewness).catch(console.warn);
+}
+
+async function refreshNewness() {
+  const name = topic;
+  const isNew = may("monitor") && !(await findTopic(name));
+  if (name !== topic) return;
+  newTopic = isNew ? name : null;
+  say($("topic-note"), isNew ? "This topic is new: this node has nothing in it. The first value or message creates it." : "");
+  showEditor();
 }
 
 function chooseTopic(name) {
-  showLink(name);
+  if (name !== topic && !mayLeaveTopic()) return;
+  pushLink(name);
   openTopic(name);
 }
 
 function showTitles() {
   const follows = $("follow").checked;
   say($("values-title"), follows ? "Current values" : "Values (paused)");
-  say($("history-title"), `History, newest first${follows && !$("search").value ? "" : " (paused)"}`);
+  say($("history-title"), `History, newest first${follows && !$("search").value.trim() ? "" : " (paused)"}`);
 }
 
 function searchTopic() {
-  const text = $("search").value;
+  const [name, text] = [topic, $("search").value.trim()];
   showTitles();
-  valueList.open(["topics", topic, "keys"], text, text ? "No value matches." : "No key has a value.");
+  valueList.open(["topics", topic, "keys"], text, text ? "No value matches." : "No key has a value.", (key) => findKey(name, key));
   messageList.open(["topics", topic, "newest"], text, text ? "No message matches." : "No messages yet.");
 }
 
 function searchTopics() {
-  const text = $("topic-search").value;
-  return topicList.open(["topics"], text, text ? "No topic matches. Press Enter to begin this one." : "No topics yet.");
+  const text = $("topic-search").value.trim();
+  return topicList.open(["topics"], text, text ? "No topic matches." : "No topics yet.", findTopic);
+}
+
+function showNewTopicButton() {
+  $("new-topic").hidden = !topicList.contains || Boolean(topicList.exact) || topicList.contains === topic;
+  say($("new-topic"), `New topic “${topicList.contains}”`);
+}
+
+/** Opens the topic of exactly this name, or else the only match, or else a new topic. Among several matches, the operator chooses. */
+async function openSearchedTopic() {
+  const text = $("topic-search").value.trim();
+  // The list may not have all matches yet.
+  await searchTopics();
+  const { contains, exact, items, isComplete, hasFailed } = topicList;
+  if (!text || contains !== text || hasFailed) return;
+  if (!exact && (items.length > 1 || !isComplete)) return topicList.list.querySelector("button")?.focus();
+  chooseTopic((exact ?? items[0])?.name ?? text);
+  $("topic-name").focus();
 }
 
 async function refreshTopics() {
@@ -180,39 +230,67 @@ async function refreshTopics() {
   // A search of the whole history is too costly to repeat for each new message.
   if (messageList.contains ? messageList.hasFailed : hasChanged) await messageList.load();
   // The values come second, so they are never older than the newest message. Lifetimes end without one.
-  if (hasChanged || valueList.items.some((it) => it.lifetime_ms || it.damaged)) await valueList.load();
-  // The user's own writes load the lists too, so these two keep track by themselves.
-  if (newestId === comparedId) return;
-  await Promise.all([refreshDraft(), refreshKeyHistory()]);
-  comparedId = newestId;
+  if (hasChanged || valueList.shown.some((it) => it.lifetime_ms || it.damaged)) await valueList.load();
+  if (isNewTopic() !== !newestId) await refreshNewness();
 }
 
-async function change(method, path, body, done, query = {}, condition = {}) {
-  say($("done"), "");
-  await api(method, ["topics", topic, ...path], query, body, condition);
-  say($("done"), done);
-  reloadLists();
+/** Returns a function that does `work` if the open topic has a new message, or if `isDue`. It ignores whether the lists are paused. */
+function onNews(isWanted, work, isDue) {
+  let handled;
+  return async () => {
+    const name = topic;
+    if (!may("read") || !isWanted()) return (handled = undefined);
+    const { messages } = await api("GET", ["topics", name, "newest"], { limit: 1 });
+    const newest = messages[0]?.id ?? name;
+    if (newest === handled && !isDue()) return;
+    await work();
+    handled = newest;
+  };
 }
 
 function reloadLists() {
   for (const list of [topicList, messageList, valueList]) list.load();
+  refreshNewness().catch(console.warn);
 }
 
-async function remove(what, path, condition) {
-  if (!confirm(`Remove ${what} at every node?`)) return;
-  await change("DELETE", path, undefined, `Removed ${what}.`, {}, condition).catch((error) => {
-    reloadLists();
-    throw error.status === 412 ? new Error(`${what} has just changed, so it stays. Look at its value first`) : error;
+/** The question quotes the value, because the row may have changed just before the click. */
+async function removeKey(value) {
+  const [name, { key }] = [topic, value];
+  if (!confirm(`Remove the key “${key}” at every node? Its value is:\n\n${shortened(payloadText(value, "text", PREVIEW), PREVIEW)}`)) return;
+  await reporting(`Removing “${key}”…`, async () => {
+    await remover.change(name, key, value).catch((error) => {
+      if (!error.rival) throw error;
+      throw new Error(`the key “${key}” ${error.rival.current ? "has just changed, so it stays. Look at its value first" : "is already gone"}`);
+    });
+    valueList.list.focus({ preventScroll: true });
+    return `Removed the key “${key}”.`;
   });
-  $("topic-name").focus();
+  reloadLists();
+}
+
+async function removeTopic() {
+  const name = topic;
+  if (!confirm(`Remove all messages and values of “${name}” at every node?`)) return;
+  await reporting(`Removing “${name}”…`, async () => {
+    await api("DELETE", ["topics", name]).catch((error) => {
+      throw error.status === 0 ? new Error("the node didn't answer. The topic may have been removed") : error;
+    });
+    $("topic-name").focus();
+    return `Removed all messages and values of “${name}”.`;
+  });
+  reloadLists();
 }
 
 $("topic-search").oninput = searchTopics;
 $("search").oninput = searchTopic;
 $("follow").onchange = showTitles;
 $("format").onchange = showTopic;
-$("remove-topic").onclick = action("topic-error", () => remove(`all messages and values of “${topic}”`, []));
-$("open-topic").onsubmit = action("topic-error", async () => {
-  chooseTopic($("topic-search").value);
+$("remove-topic").onclick = removeTopic;
+$("new-topic").onclick = () => {
+  chooseTopic(topicList.contains);
   $("topic-name").focus();
-});
+};
+$("open-topic").onsubmit = (event) => {
+  event.preventDefault();
+  openSearchedTopic();
+};

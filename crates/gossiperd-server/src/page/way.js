@@ -132,9 +132,11 @@ function story({ publisher, what }, members, arrived) {
 
 $("replay").onclick = () => wayTree.play();
 $("trace").onsubmit = action("way-error", () => trace($("trace-id").value.trim()));
+const tracedWriter = new Writer();
 $("publish").onsubmit = action("way-error", async () => {
   const [topic, payload] = [$("publish-topic").value, $("publish-payload").value];
-  const { id } = await api("POST", ["topics", topic, "messages"], {}, payload);
+  say($("story"), "Publishing…");
+  const id = await tracedWriter.send("POST", ["topics", topic, "messages"], { payload }).finally(() => say($("story"), ""));
   // Questions to all members would slow the message down.
   await new Promise((resolve) => setTimeout(resolve, Math.min(cluster.size, HEAD_START_MS)));
   await trace(id, describe({ payload }, topic));

@@ -93,6 +93,50 @@ impl Browser {
         wait_until(&format!("{selector} shows {text:?}"), || self.eval(&script) == true);
     }
 
+    /// Waits until an element with this text is in the window, and nothing covers its middle.
+    pub(crate) fn wait_in_view(&mut self, selector: &str, text: &str) {
+        let script = format!(
+            "[...document.querySelectorAll({selector:?})].some((it) => {{
+                const {{ x, y, width, height }} = it.getBoundingClientRect();
+                const top = document.elementFromPoint(x + width / 2, y + height / 2);
+                return it.contains(top) && it.textContent.includes({text:?});
+            }})"
+        );
+        wait_until(&format!("{selector} shows {text:?} in view"), || self.eval(&script) == true);
+    }
+
+    pub(crate) fn resize(&mut self, width: u32, height: u32) {
+        let size =
+            json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
+        self.call("Emulation.setDeviceMetricsOverride", size);
+    }
+
+    /// Presses a button, runs `between`, and then makes the second click of a double click where the button was.
+    ///
+    /// The first press is a key's, because a page that is still loading could move away under the mouse.
+    pub(crate) fn double_click(&mut self, selector: &str, between: impl FnOnce(&mut Self)) {
+        self.focus(selector);
+        let place = self.eval(
+            "{
+                document.activeElement.scrollIntoView({ block: 'center', behavior: 'instant' });
+                const { x, y, width, height } = document.activeElement.getBoundingClientRect();
+                [x + width / 2, y + height / 2]
+            }",
+        );
+        self.press(selector);
+        between(self);
+        for kind in ["mousePressed", "mouseReleased"] {
+            let (x, y) = (&place[0], &place[1]);
+            let click = json!({ "type": kind, "x": x, "y": y, "button": "left", "clickCount": 2 });
+            self.call("Input.dispatchMouseEvent", click);
+        }
+    }
+
+    pub(crate) fn press_escape(&mut self) {
+        let key = json!({ "type": "keyDown", "key": "Escape", "windowsVirtualKeyCode": 27 });
+        self.call("Input.dispatchKeyEvent", key);
+    }
+
     fn focus(&mut self, selector: &str) {
         self.wait_for(selector, "");
         self.eval(&format!("document.querySelector({selector:?}).focus()"));
@@ -105,7 +149,7 @@ impl Browser {
         self.call("Input.insertText", json!({ "text": text }));
     }
 
-    /// Presses Enter. The tests have no mouse, so all that they do works with a keyboard.
+    /// Presses Enter. The tests use a mouse only for double clicks, so all else that they do works with a keyboard.
     pub(crate) fn press(&mut self, selector: &str) {
         self.focus(selector);
         let key = json!({ "type": "keyDown", "key": "Enter", "text": "\r" });

@@ -1,6 +1,9 @@
 //! The page in a browser, against real nodes.
 
 mod agents;
+mod editing;
+mod results;
+mod search;
 mod values;
 
 use serde_json::json;
@@ -10,6 +13,23 @@ use crate::support::{Cluster, Node, TOKEN, wait_until};
 
 fn open(cluster: &Cluster, node: &Node) -> Option<Browser> {
     Browser::open(cluster, &format!("{}/", node.api.url()))
+}
+
+/// The key that most tests edit.
+const KEY: &str = "/v1/topics/t/keys/site";
+
+fn value(node: &Node) -> String {
+    node.api.call(&format!("GET {KEY}"), "").unwrap().1
+}
+
+fn set(node: &Node, text: &str) {
+    node.api.expect(200, &format!("PUT {KEY}"), text);
+}
+
+/// Presses Save, and waits until the editor has closed.
+fn save(page: &mut Browser) {
+    page.press("#send");
+    page.wait_for("main:not(:has(dialog[open])) #result", "Saved");
 }
 
 #[test]
@@ -109,8 +129,10 @@ fn values_can_be_browsed_and_changed_and_stay_text() {
     }
     assert_eq!(page.eval("document.querySelectorAll('u').length"), 0);
 
+    page.press("#add-key");
+    page.fill("#key", "x/y");
     page.fill("#payload", r#"{"a,":[12345678901234567890]}"#);
-    page.submit("#key", "x/y");
+    save(&mut page);
     page.wait_for("#values", "x/y = {");
     for (format, text) in [("json", "\"a,\": [\n    12345678901234567890\n"), ("bytes", "7b 22 61")]
     {
@@ -123,8 +145,11 @@ fn values_can_be_browsed_and_changed_and_stay_text() {
     page.press("#values [aria-label^=Remove]");
     page.wait_for("#messages", "x/y was removed");
     node.api.expect(404, &format!("GET {keys}/x/y"), "");
-    page.submit("#key", "..");
-    page.wait_for("#topic-error", "URLs can't carry");
+    page.press("#add-key");
+    page.fill("#key", "..");
+    page.press("#send");
+    page.wait_for("#editor-note", "URLs can't carry");
+    page.press("#cancel");
     page.press("#remove-topic");
     page.wait_for("#topic-list", "No topics yet");
     assert_eq!(page.printed(), [""; 0]);
@@ -163,9 +188,16 @@ fn the_page_shows_only_the_buttons_that_its_token_may_use() {
         .filter((it) => it.checkVisibility() && !it.closest('#topic-list'))
         .map((it) => it.textContent))].join()";
     assert_eq!(page.eval(buttons), "Trace,History,Key's history,Close,Show value");
-    page.press("#key-close");
+    page.go(&format!("{}/?topic=flags&key=dark_mode", node.api.url()));
+    page.wait_in_view("#result", "This token can't write to “flags”");
     page.press("#sign-out");
     page.wait_for("main:not(:has(.item)) #sign-in", "needs a token");
+
+    page.submit("#token", "guest");
+    page.wait_for("#values", "dark_mode = on");
+    cluster.write("token", &format!("token {TOKEN}\nadmin >"));
+    node.reload();
+    page.wait_for("main:not(:has(.item)) #token-error", "doesn't accept this token");
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Stages and dead agents on the page.
 
-use super::open;
+use super::{open, set};
 use crate::commands::sync::Agent;
-use crate::support::Cluster;
+use crate::support::{Cluster, TOKEN};
 
 #[test]
 fn agents_are_listed_by_stage_and_a_killed_one_is_in_trouble() {
@@ -26,9 +26,32 @@ fn agents_are_listed_by_stage_and_a_killed_one_is_in_trouble() {
         "#verdict.trouble",
         "The rollout of t is blockedIn the topic t, the agent web1 is dead.",
     );
-    page.wait_for("#rollout .remedy code", "gossiperd remove t.applied web1");
+    let remedy = format!("gossiperd remove --url {} t.applied web1", node.api.url());
+    page.wait_for("#rollout .remedy code", &remedy);
     page.wait_for("#agent-list [data-key=web1]:has(.trouble)", "has no heartbeat");
     assert_eq!(page.printed(), [""; 0]);
+}
+
+#[test]
+fn a_token_that_reads_only_the_topic_sees_its_rollout_blocked() {
+    let cluster = Cluster::new();
+    cluster.write("token", &format!("token {TOKEN}\nadmin >\ntoken guest\nread t u"));
+    cluster.write("agent-token", TOKEN);
+    let node = cluster.node("a", &["--token-file", &cluster.path("token")]);
+    set(&node, "bad");
+    node.api.publish("u", "other");
+    let flags = ["--check=false", "--token-file=agent-token"];
+    let _agent = Agent::new(&cluster, "web1", &[&node], &flags);
+    let Some(mut page) = open(&cluster, &node) else { return };
+    page.submit("#token", "guest");
+    page.wait_for("#verdict.trouble", "In the topic t, an agent has rejected site.");
+
+    page.press("#topic-list [data-key=u] button");
+    page.wait_for("#messages", "other");
+    page.press("#verdict.trouble a");
+    page.wait_for("#topic-name", "t");
+    page.wait_for("#rollout", "The rollout is blocked, because an agent has rejected site");
+    page.wait_for("#rollout", "this token lacks `read t.applied`");
 }
 
 #[test]

@@ -2,19 +2,9 @@
 
 use serde_json::json;
 
-use super::open;
+use super::{KEY, open, save, set, value};
 use crate::commands::sync::Agent;
-use crate::support::{Cluster, Node, TOKEN, wait_until};
-
-const KEY: &str = "/v1/topics/t/keys/site";
-
-fn value(node: &Node) -> String {
-    node.api.call(&format!("GET {KEY}"), "").unwrap().1
-}
-
-fn set(node: &Node, text: &str) {
-    node.api.expect(200, &format!("PUT {KEY}"), text);
-}
+use crate::support::{Cluster, TOKEN, wait_until};
 
 #[test]
 fn edit_overwrites_only_a_value_that_it_has_shown() {
@@ -27,18 +17,18 @@ fn edit_overwrites_only_a_value_that_it_has_shown() {
     page.wait_for("#values", "by bob via node a");
     page.press("#values [aria-label^=Edit]");
     page.fill("#payload", "one\nmine\n");
-    set(&node, "one\r\n<u>theirs\r\n");
-    page.wait_for("#conflict-story", "was changed while you were editing, by bob");
+    set(&node, "one\n<u>theirs\n");
+    page.wait_for("#editor-note", "was changed while you were editing, by bob");
     for (part, text) in
         [("#theirs", "<u>theirs"), ("#yours", "mine"), ("#conflict del", "<u>theirs")]
     {
         page.wait_for(part, text);
     }
     page.press("#overwrite");
-    page.wait_for("#done", "Set “site”");
+    page.wait_for("#result", "Saved “site”");
     assert_eq!(value(&node), "one\r\nmine\r\n");
 
-    // A paused page learns of the change from the node's refusal.
+    // A page that hears no news learns of the change from the node's refusal.
     page.wait_for("#values", "mine");
     page.eval("follow.click()");
     // A refresh that started before the pause still ends. The list of topics goes on, and shows when the next has started.
@@ -46,21 +36,28 @@ fn edit_overwrites_only_a_value_that_it_has_shown() {
         node.api.publish(topic, "");
         page.wait_for(&format!("#topic-list [data-key={topic}]"), "");
     }
+    page.eval(
+        "const ask = fetch;
+        window.fetch = (url, options) => url.search == '?limit=1' && url.pathname.endsWith('/newest')
+            ? Promise.reject() : ask(url, options)",
+    );
     page.press("#values [aria-label^=Edit]");
     set(&node, "unseen");
     page.press("#send");
     page.wait_for("#theirs", "unseen");
     page.press("#discard");
     assert_eq!(page.eval("payload.value"), "unseen");
+    page.press("#cancel");
     set(&node, "a\r\nb\n");
     page.eval("confirm = () => true");
     page.press("#values [aria-label^=Remove]");
-    page.wait_for("#topic-error", "has just changed, so it stays");
+    page.wait_for("#result", "has just changed, so it stays");
     page.wait_for("#values", "has mixed line ends");
 
-    page.press("#topic-list button");
-    page.submit("#key", "site");
-    page.wait_for("#conflict-story", "already has a value");
+    page.press("#add-key");
+    page.fill("#key", "site");
+    page.press("#send");
+    page.wait_for("#editor-note", "already has a value");
     assert_eq!(value(&node), "a\r\nb\n");
     assert_eq!(page.eval("document.querySelectorAll('u').length"), 0);
 }
@@ -141,11 +138,11 @@ fn a_link_opens_a_key_and_enter_adds_no_line_break_by_accident() {
     let Some(mut page) = open(&cluster, &node) else { return };
     page.go(&format!("{}/?topic=t&key=site", node.api.url()));
     page.submit("#token", TOKEN);
-    page.wait_for("#send", "Set value");
+    page.wait_for("#send", "Save");
     assert_eq!(page.eval("[key.value, payload.value]"), json!(["site", "on"]));
     page.submit("#payload", "off");
     page.wait_for("#line-break", "Store the line break");
-    page.press("#send");
+    save(&mut page);
     page.wait_for("#values", "site = off");
     assert_eq!(value(&node), "off");
 
@@ -156,9 +153,8 @@ fn a_link_opens_a_key_and_enter_adds_no_line_break_by_accident() {
         if is_requested {
             page.eval("document.querySelector('#keeps-line-break').click()");
         }
-        page.press("#send");
+        save(&mut page);
         page.wait_for("#values", &format!("site = {text}"));
-        wait_until("the form is empty", || page.eval("key.value") == "");
         assert_eq!(value(&node), format!("{text}\n"));
     }
     page.press("#topic-list [data-key=first] button");
@@ -179,7 +175,10 @@ fn lists_and_diffs_hide_private_keys() {
             ),
         );
     }
+    let binary = b"\xff\x80-----BEGIN PRIVATE KEY-----\nSECRET1\n-----END PRIVATE KEY-----";
+    assert_eq!(node.api.call("PUT /v1/topics/t/keys/store", binary).unwrap().0, 200);
     let Some(mut page) = open(&cluster, &node) else { return };
+    page.wait_for("#values", "store = ff 80 5b 68 69 64");
     page.wait_for("#messages", "[hidden private key 1]");
     page.wait_for("#values", "rest");
     page.press("#values [aria-label^=History]");
