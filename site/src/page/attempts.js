@@ -66,15 +66,25 @@ export class Attempts {
     return !this.isMeasured(shelf, task, code) || this.of(shelf, task)[0].comparison.cases?.[0]?.rows?.[0]?.still_sending === undefined;
   }
 
+  /** @param {Shelf} shelf @param {TaskName} task @param {string} code @param {Comparison} comparison */
+  add(shelf, task, code, comparison) {
+    this.#add(shelf, task, { program: fingerprint(code), comparison });
+  }
+
   /**
    * An edit that changes no figure, such as a new comment, doesn't displace the previous attempt.
-   * @param {Shelf} shelf @param {TaskName} task @param {string} code @param {Comparison} comparison
+   * @param {Shelf} shelf @param {TaskName} task @param {Attempt} attempt
    */
-  add(shelf, task, code, comparison) {
-    const program = fingerprint(code);
-    const differs = (/** @type {Attempt} */ it) => it.program !== program && JSON.stringify(it.comparison) !== JSON.stringify(comparison);
-    const attempts = [{ program, comparison }, ...this.of(shelf, task).filter(differs)];
+  #add(shelf, task, attempt) {
+    const differs = (/** @type {Attempt} */ it) => it.program !== attempt.program && JSON.stringify(it.comparison) !== JSON.stringify(attempt.comparison);
+    const attempts = [attempt, ...this.of(shelf, task).filter(differs)];
     this.#store.save(`gossiper-${shelf}-${task}`, { attempts: attempts.slice(0, ATTEMPTS_KEPT) });
+  }
+
+  /** Takes over the pass and the figures of a program that has become the draft. @param {Attempts} other @param {TaskName} task @param {string} code */
+  adopt(other, task, code) {
+    if (other.hasPassed(task, code)) this.noteVerdict(task, code, true);
+    for (const attempt of other.of("figures", task).toReversed()) this.#add("figures", task, attempt);
   }
 
   get showsExamples() {

@@ -18,16 +18,21 @@ const numberOf = (task) => `${TASK_NAMES.indexOf(task) + 1}`;
 
 export class Desk {
   #drafts = new Drafts(() => localStorage);
-  #isSaving = true;
   #isGuestEdited = false;
+  /** Why the storage hasn't taken a task's draft. @type {Partial<Record<TaskName, string>>} */
+  #whyUnsaved = {};
+  /** The name of the user's file, if that is the guest. @type {string | undefined} */
+  fileName;
   task = this.#drafts.lastTask;
   /** Is called when the editor shows another program, for which the earlier results don't hold. */
   onOpen = () => {};
+  /** Is called when the guest has become the draft. */
+  onAdopt = () => {};
   onEdit = () => {};
   editor = new Editor(byId("editor"), () => {
     this.#isGuestEdited = this.hasGuest;
-    const why = this.#isSaving && this.#drafts.save(this.task, this.editor.code);
-    if (why) notify(`Your draft isn’t saved, because ${why}. Press Download to keep it.`);
+    if (!this.hasGuest) this.#whyUnsaved[this.task] = this.#drafts.save(this.task, this.editor.code);
+    this.#showUnsaved();
     this.onEdit();
   });
 
@@ -41,7 +46,10 @@ export class Desk {
     byId("solution").onclick = () => this.openGuest("This is our solution.", TASKS[this.task].solution);
     byId("starter").onclick = () => this.openGuest("This is the starter.", STARTER);
     byId("download").onclick = () => saveFile("main.py", this.editor.code);
-    byId("adopt").onclick = () => this.#adopt(this.editor.code);
+    byId("adopt").onclick = () => {
+      this.#replaceDraft(this.editor.code);
+      this.onAdopt();
+    };
     byId("leave").onclick = () => {
       this.openDraft(this.task);
       this.editor.focus();
@@ -57,6 +65,11 @@ export class Desk {
   /** Whether the editor shows another program than the task's draft. */
   get hasGuest() {
     return !byId("guest").hidden;
+  }
+
+  /** Whether the user has written a draft, or has gone on to a later task. */
+  get hasBegun() {
+    return this.task !== TASK_NAMES[0] || TASK_NAMES.some((task) => this.#drafts.load(task) !== undefined);
   }
 
   /** @param {TaskName} task */
@@ -76,20 +89,35 @@ export class Desk {
 
   /** @param {TaskName} task */
   openDraft(task) {
-    if (this.#open(task, this.draftOf(task), "")) this.#drafts.lastTask = task;
+    if (!this.#mayLeave()) return;
+    this.#showDraft(task);
+    this.onOpen();
   }
 
-  /** Returns whether the user has agreed. @param {string} introduction @param {string} code */
-  openGuest(introduction, code, task = this.task) {
-    return this.#open(task, code, introduction);
+  /** Returns whether the user has agreed. @param {string} introduction @param {string} code @param {string} [fileName] */
+  openGuest(introduction, code, task = this.task, fileName) {
+    if (!this.#mayLeave()) return false;
+    this.#show(task, code, introduction, fileName);
+    this.onOpen();
+    return true;
   }
 
-  /** @param {TaskName} task @param {string} code @param {string} introduction */
-  #open(task, code, introduction) {
-    if (this.#isGuestEdited && !confirm("This program isn’t your draft, so your changes to it will be lost. Go on?")) return false;
+  #mayLeave() {
+    return !this.#isGuestEdited || confirm("This program isn’t your draft, so your changes to it will be lost. Go on?");
+  }
+
+  /** @param {TaskName} task */
+  #showDraft(task) {
+    this.#show(task, this.draftOf(task), "");
+    this.#drafts.lastTask = task;
+  }
+
+  /** @param {TaskName} task @param {string} code @param {string} introduction @param {string} [fileName] */
+  #show(task, code, introduction, fileName) {
     this.#isGuestEdited = false;
     this.task = task;
-    byId("guest").hidden = this.#isSaving = !introduction;
+    this.fileName = fileName;
+    byId("guest").hidden = !introduction;
     byId("guest-name").textContent = introduction;
     for (const name of TASK_NAMES) byId(`task-${name}`).setAttribute("aria-pressed", `${name === task}`);
     byId("idea").textContent = TASKS[task].idea;
@@ -97,25 +125,30 @@ export class Desk {
     byId("section").setAttribute("href", TASKS[task].section);
     byId("experiment-text").textContent = TASKS[task].experiment;
     this.editor.open(code, introduction ? undefined : task);
-    this.onOpen();
-    return true;
+    this.#showUnsaved();
+  }
+
+  /** The warning stands below the button that it names, where it covers nothing. */
+  #showUnsaved() {
+    const why = !this.hasGuest && this.#whyUnsaved[this.task];
+    const text = why ? `Your draft isn’t saved, because ${why}. Press Download to keep it.` : "";
+    if (byId("unsaved").textContent !== text) byId("unsaved").textContent = text;
   }
 
   /** @param {string} code */
-  #adopt(code) {
-    this.#isGuestEdited = false;
-    this.openDraft(this.task);
+  #replaceDraft(code) {
+    this.#showDraft(this.task);
     this.editor.replace(code);
+    this.editor.pin();
     this.editor.focus();
   }
 
   /** Otherwise, the next key in this tab would overwrite the work of the other tab. */
   #followOtherTab() {
     const code = this.#drafts.load(this.task);
-    if (!this.#isSaving || code === undefined || code === this.editor.code) return;
-    this.#isSaving = false;
-    this.editor.replace(code);
-    this.#isSaving = true;
+    if (this.hasGuest || code === undefined || code === this.editor.code) return;
+    this.editor.open(code, this.task);
+    this.onEdit();
   }
 
   #acceptFiles() {
@@ -136,8 +169,12 @@ export class Desk {
     if (others.length > 0) return notify("The page runs a single file. The installed program also runs a program with several files.");
     try {
       const code = await readCode(file);
-      if (this.#isSaving && this.#drafts.load(this.task) === undefined) this.#adopt(code);
-      else this.openGuest(`This is your file ${file.name}.`, code);
+      if (this.hasGuest || this.#drafts.load(this.task) !== undefined) {
+        this.openGuest(`This is your file ${file.name}.`, code, this.task, file.name);
+      } else {
+        this.#replaceDraft(code);
+        this.onOpen();
+      }
     } catch (error) {
       notify(messageOf(error));
     }

@@ -51,9 +51,6 @@ const EXTENSIONS = [
   }),
 ];
 
-/** @param {EditorState} state @param {string} insert */
-const replacing = ({ doc }, insert) => ({ changes: { from: 0, to: doc.length, insert }, annotations: isolateHistory.of("full") });
-
 export class Editor {
   #view;
   #listener;
@@ -83,16 +80,17 @@ export class Editor {
     return this.#view.state.doc.toString();
   }
 
-  /** Shows another document. One with a name gets back its undo history and its place. @param {string} doc @param {string} [name] */
+  /**
+   * Shows a document. One with a name gets back its place, and its undo history unless another tab of the browser has
+   * changed it. Undo would take that tab's work away.
+   * @param {string} doc @param {string} [name]
+   */
   open(doc, name) {
     const view = this.#view;
     if (this.#name) this.#left.set(this.#name, { state: view.state, scroll: view.scrollSnapshot() });
     this.#name = name;
     const left = name ? this.#left.get(name) : undefined;
-    let state = left?.state ?? EditorState.create({ doc, extensions: [EXTENSIONS, this.#listener] });
-    // Another tab of the browser may have changed the draft.
-    if (left && state.doc.toString() !== doc) state = state.update(replacing(state, doc)).state;
-    view.setState(state);
+    view.setState(left?.state.doc.toString() === doc ? left.state : EditorState.create({ doc, extensions: [EXTENSIONS, this.#listener] }));
     view.scrollDOM.scrollTo(0, 0);
     if (left) view.dispatch({ effects: left.scroll });
     this.pin();
@@ -100,7 +98,7 @@ export class Editor {
 
   /** Replaces the text in one edit, which can be undone. @param {string} insert */
   replace(insert) {
-    this.#view.dispatch(replacing(this.#view.state, insert));
+    this.#view.dispatch({ changes: { from: 0, to: this.#view.state.doc.length, insert }, annotations: isolateHistory.of("full") });
   }
 
   focus() {

@@ -150,7 +150,7 @@ export class Jobs {
     this.#results.showVerdict(headline);
     this.#showStop();
     byId("output").scrollTo(0, 0);
-    byId("verdict").scrollIntoView({ block: "nearest" });
+    revealVerdict();
     return this.#current.signal;
   }
 
@@ -173,6 +173,8 @@ export class Jobs {
     this.#end();
     byId("verdict").classList.remove("troubled");
     this.#results.showVerdict(verdict, buttons);
+    // A student who has gone on typing stays at the editor.
+    if (byId("stale").hidden) revealVerdict();
     // After Stop, the mark of a crash in the live cluster stays.
     if (kind !== "stopped") this.#desk.editor.mark(marks, line);
   }
@@ -184,6 +186,9 @@ export class Jobs {
     byId("editor").scrollIntoView({ block: "nearest" });
   }
 }
+
+/** A smooth scroll would aim at the place that the verdict had before the results grew. */
+const revealVerdict = () => byId("verdict").scrollIntoView({ block: "nearest", behavior: "instant" });
 
 /** @param {News & { kind: "searched" }} news */
 function searched({ scenarios, cut_short }) {

@@ -18,8 +18,7 @@ const PIECE_BYTES = 1024;
 export async function pack({ code, task, seed }) {
   const stream = new Blob([code]).stream().pipeThrough(new CompressionStream("deflate"));
   const bytes = new Uint8Array(await new Response(stream).arrayBuffer());
-  const text = btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
-  return `#v=${VERSION}&task=${task}&seed=${seed}&code=${text.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "")}`;
+  return `#v=${VERSION}&task=${task}&seed=${seed}&code=${bytes.toBase64({ alphabet: "base64url", omitPadding: true })}`;
 }
 
 /** The manual links to a task with a fragment such as `#task=rounds`. @param {string} fragment */
@@ -27,7 +26,7 @@ export const taskIn = (fragment) => parseTask(/^#task=(\w+)$/.exec(fragment)?.[1
 
 /** Returns nothing once the text exceeds the limit. @param {string} packed */
 async function inflate(packed) {
-  const bytes = Uint8Array.from(atob(packed.replaceAll("-", "+").replaceAll("_", "/")), (it) => it.charCodeAt(0));
+  const bytes = Uint8Array.fromBase64(packed, { alphabet: "base64url" });
   let [at, size, code] = [0, 0, ""];
   const pieces = new ReadableStream({
     pull: (out) => (at < bytes.length ? out.enqueue(bytes.subarray(at, (at += PIECE_BYTES))) : out.close()),

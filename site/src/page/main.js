@@ -21,7 +21,10 @@ const hasJspi = typeof WebAssembly === "object" && "Suspending" in WebAssembly;
 let seed = 1;
 const desk = new Desk();
 const story = new Story();
-const storyLoaded = story.open();
+// Whoever shows an animation reports a failure to load it.
+const storyLoaded = story.load().catch(() => {});
+// The story greets only a newcomer. A link names a task or a program.
+if (!desk.hasBegun && !location.hash) story.open();
 const runner = hasJspi ? startRunner() : refuseBrowser();
 const measurements = new Measurements(runner, desk);
 const jobs = new Jobs(runner, desk, measurements);
@@ -74,6 +77,7 @@ function onSubmit(id, use) {
 async function openLink() {
   const fragment = location.hash;
   const task = taskIn(fragment);
+  if (fragment) story.close();
   if (task) return desk.openDraft(task);
   try {
     const shared = await unpack(fragment);
@@ -83,6 +87,13 @@ async function openLink() {
   } catch (error) {
     notify(messageOf(error));
   }
+}
+
+function leaveLink() {
+  // Otherwise, a reload would bring back a shared program that the user has left.
+  history.replaceState(null, "", location.pathname + location.search);
+  // A link's seed must not stick to the user's own drafts.
+  setSeed(1);
 }
 
 /** @param {Submission} submission */
@@ -110,11 +121,15 @@ desk.onEdit = () => {
   measurements.onEdit();
 };
 desk.onOpen = () => {
-  // Otherwise, a reload would bring back a shared program that the user has left.
-  history.replaceState(null, "", location.pathname + location.search);
-  // A link's seed must not stick to the user's own drafts.
-  setSeed(1);
+  leaveLink();
   if (!story.isOpen) jobs.clear();
+  showOpened();
+};
+desk.onAdopt = () => {
+  leaveLink();
+  measurements.onAdopt();
+  // A failure's marks don't survive the replacement of the editor's text.
+  if (!measurements.isSolved) jobs.clear();
   showOpened();
 };
 story.onLeave = () => {

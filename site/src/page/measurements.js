@@ -33,6 +33,8 @@ export class Measurements {
   #desk;
   #attempts = new Attempts(() => localStorage);
   #guests = unstored();
+  /** The user's file that the guest's attempts belong to, if any. @type {string | undefined} */
+  #fileName;
   #figures = new Figures();
   /** The programs that have passed and await their measurement, the oldest first. The user may have edited them since. @type {Subject[]} */
   #passes = [];
@@ -90,10 +92,20 @@ export class Measurements {
 
   /** The editor shows another program. A running measurement goes on, so that its row joins the next task's chart. */
   onOpen() {
-    this.#passes = this.#passes.filter((it) => it.attempts !== this.#guests);
-    this.#guests = unstored();
+    // A user who edits a file elsewhere, and opens it again, compares it with its previous attempt.
+    if (!this.#fileName || this.#fileName !== this.#desk.fileName) {
+      this.#passes = this.#passes.filter((it) => it.attempts !== this.#guests);
+      this.#guests = unstored();
+    }
+    this.#fileName = this.#desk.fileName;
     this.#trouble = "";
     this.show();
+  }
+
+  /** The guest has become the draft. Its pass, its figures, and a running measurement go with it. */
+  onAdopt() {
+    this.#attempts.adopt(this.#guests, this.#desk.task, this.#desk.editor.code);
+    for (const pass of this.#passes.filter((it) => it.attempts === this.#guests)) Object.assign(pass, this.#subject(this.#attempts, pass.task, pass.code));
   }
 
   onEdit() {

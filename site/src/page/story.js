@@ -23,10 +23,22 @@ export class Story {
     return !byId("story").hidden;
   }
 
-  /** Shows the first scene. The promise says when its files have arrived. */
+  /** Fetches the recordings and the stage, so that the story and Play later need no server. After a failure, the next call tries again. */
+  async load() {
+    try {
+      this.#recordings ??= download("story").then(async (file) => JSON.parse(await file.text()));
+      const [recordings] = await Promise.all([this.#recordings, loadStage()]);
+      return recordings;
+    } catch (error) {
+      this.#recordings = undefined;
+      throw error;
+    }
+  }
+
+  /** Shows the first scene. */
   open() {
     byId("story").hidden = false;
-    return this.#show(0);
+    this.#show(0);
   }
 
   close() {
@@ -64,11 +76,9 @@ export class Story {
     // The picture has its room before its files arrive, so that the buttons don't jump.
     byId("theater").dataset.mode = "story";
     try {
-      this.#recordings ??= download("story").then(async (file) => JSON.parse(await file.text()));
-      const [recordings] = await Promise.all([this.#recordings, loadStage()]);
+      const recordings = await this.load();
       if (this.isOpen && this.#place === place) await openTheater({ mode: "story", fetch: recorded(JSON.stringify(recordings[session.name])) });
     } catch (error) {
-      this.#recordings = undefined;
       notify(`The animation can’t be loaded: ${messageOf(error)}.`);
     }
   }

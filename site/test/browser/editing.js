@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { inOldBrowser, page, user } from "./support.js";
+import { dropFile, inOldBrowser, page, user } from "./support.js";
 
 const shown = () => user.text(".cm-content");
 
@@ -50,10 +50,7 @@ export function editing() {
     page.once("dialog", (question) => question.accept());
     await page.click("#leave");
     assert.equal(await shown(), "mine = 1");
-    await page.$eval(".cm-content", (editor) => {
-      const dataTransfer = { files: [new File(["dropped = 2"], "main.py")] };
-      editor.dispatchEvent(Object.assign(new Event("drop", { bubbles: true, cancelable: true }), { dataTransfer }));
-    });
+    await dropFile("dropped = 2");
     await user.sees("#guest:not([hidden])", "your file main.py");
     await page.click("#adopt");
     assert.equal(await shown(), "dropped = 2");

@@ -6,7 +6,7 @@ import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { ROOT } from "../../tools/paths.js";
 import { IS_FIREFOX } from "../../tools/visitor.js";
-import { example, expectVerdict, inOldBrowser, page, slowTest, user } from "./support.js";
+import { dropFile, example, expectVerdict, inOldBrowser, page, slowTest, user } from "./support.js";
 
 const GOSSIPER = resolve(process.env.GOSSIPER ?? join(ROOT, "target/debug/gossiper"));
 const WITH_K_4 = example("fanout", ["K = 2", "K = 4"]);
@@ -113,6 +113,26 @@ export function measuring() {
     await page.click("#leave");
     await page.click("#next");
     await user.sees("#task-rounds[aria-pressed=true]");
+  });
+
+  test("a file keeps its previous attempt when it is opened again, and its pass and figures when it becomes the draft", async () => {
+    await page.click("#task-fanout");
+    await user.paste("unfinished = 1");
+    const measureFile = async (code) => {
+      await dropFile(code);
+      await user.sees("#guest:not([hidden]) ~ #editor", /K = \d/.exec(code)[0]);
+      await page.click("#check");
+      assert.equal((await user.verdict()).kind, "pass");
+      return user.figures();
+    };
+    const { guest: before } = await measureFile(WITH_K_4);
+    const { guest: after, "guest-previous": shownBefore } = await measureFile(STRICT_FANOUT);
+    await page.click("#adopt");
+    assert.ok((await passedTabs()).includes("task-fanout"));
+    assert.ok(await page.$("#verdict[data-kind=pass]:not([hidden]) #stale[hidden]"));
+    assert.deepEqual(await user.figures(), { fanout: after, previous: before });
+    assert.deepEqual([shownBefore, after], [before, first]);
+    await inOldBrowser("", async (other) => assert.deepEqual((await other.figures()).fanout, after));
   });
 
   test("a node that looks for timeouts only at check_acks does as well as one with a timer", async () => {

@@ -5,19 +5,7 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { readText, SITE } from "../../tools/paths.js";
-import { inOldBrowser, page } from "./support.js";
-
-/** Lets the storage hold only these items for a while. */
-async function withStorage(items, use) {
-  const swap = (items) => {
-    const before = { ...localStorage };
-    localStorage.clear();
-    Object.assign(localStorage, items);
-    return before;
-  };
-  const before = await page.evaluate(swap, items);
-  await use().finally(() => page.evaluate(swap, before));
-}
+import { inOldBrowser, isInView, page, user, withStorage } from "./support.js";
 
 /** The cells of each row that are shares of the nodes. Every release has written them alike. */
 const sharesIn = (figures) => Object.entries(figures).map(([id, cells]) => [id, cells.filter((it) => it.endsWith("%"))]);
@@ -50,5 +38,44 @@ export function stored() {
       dispatchEvent(new PageTransitionEvent("pageshow", { persisted: true }));
     });
     assert.equal(await other.text(".cm-content"), "newer = 2");
+  })));
+
+  for (const [name, meanwhile] of [["shows another task", "rounds"], ["shows the same task", "fanout"]]) {
+    test(`undo leaves the work of another tab alone, if this tab ${name} meanwhile`, async () => {
+      await page.click("#task-fanout");
+      await user.paste("mine = 1");
+      await page.click(`#task-${meanwhile}`);
+      await inOldBrowser("#task=fanout", (other) => other.paste("theirs = 2"));
+      await page.waitForFunction(() => localStorage["gossiper-draft-fanout"].includes("theirs"));
+      await page.click("#task-fanout");
+      await user.sees(".cm-content", "theirs = 2");
+      await page.type(".cm-content", "x");
+      for (let times = 0; times < 3; times++) await user.pressWithControl("z");
+      assert.equal(await page.evaluate(() => JSON.parse(localStorage["gossiper-draft-fanout"]).code), "theirs = 2");
+    });
+  }
+
+  test("the warning about a full storage leaves Download free, and ends when the draft is saved", () => withStorage({}, () => inOldBrowser("#task=rounds", async (other) => {
+    await other.page.evaluate(() => {
+      localStorage.filler = "";
+      for (let size = 1 << 24; size > 0; size >>= 1) {
+        try {
+          localStorage.filler += "x".repeat(size);
+        } catch {
+          // A smaller piece may still fit.
+        }
+      }
+    });
+    for (const width of [1366, 960, 390]) {
+      await other.page.setViewport({ width, height: 650 });
+      await other.paste(`width = ${width}`);
+      await other.page.$eval("#desk", (it) => it.scrollIntoView({ behavior: "instant" }));
+      await other.sees("body", "Press Download");
+      assert.ok(await isInView("#download", other.page), `Download is covered at ${width} px`);
+      assert.ok(await isInView("#unsaved", other.page));
+    }
+    await other.page.evaluate(() => localStorage.removeItem("filler"));
+    await other.paste("saved = 1");
+    assert.equal(await other.text("#unsaved"), "");
   })));
 }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SCENES } from "../../src/page/scenes.js";
 import { TASK_NAMES } from "../../src/page/submission.js";
-import { page, user } from "./support.js";
+import { inOldBrowser, page, user, withStorage } from "./support.js";
 
 export function story() {
   test("each scene of the story ends as its text says, and the last one leads to the task", async () => {
@@ -27,6 +27,19 @@ export function story() {
     await page.click("#why");
     assert.ok(await page.$eval("#story", (it) => it.getBoundingClientRect().bottom + scrollY < innerHeight));
   });
+
+  const draft = { "gossiper-draft-fanout": JSON.stringify({ version: 1, code: "unfinished = 1" }) };
+  for (const [who, storage, fragment, isTold] of [
+    ["a newcomer", {}, "", true],
+    ["a student with a draft", draft, "", false],
+    ["a student at a later task", { "gossiper-task": "rounds" }, "", false],
+    ["a student who follows a lesson's link", {}, "#task=failure", false],
+  ]) {
+    test(`the page opens on ${isTold ? "the story" : "the task"} for ${who}`, () => withStorage(storage, () => inOldBrowser(fragment, async (other) => {
+      assert.equal(await other.page.$eval("#story", (it) => it.checkVisibility()), isTold);
+      assert.ok(await other.page.$("#task[open]"));
+    })));
+  }
 
   test("each link from the page to the manual has its target", async () => {
     for (const task of TASK_NAMES.toReversed()) {

@@ -32,6 +32,30 @@ export async function expectVerdict(task, code, kind, pattern) {
 /** The texts of the editor's lines that have a mark. */
 export const marked = (selector) => page.$$eval(`.cm-line:is(${selector})`, (lines) => lines.map((it) => it.textContent.trim()));
 
+/** Lets the storage hold only these items for a while. */
+export async function withStorage(items, use) {
+  const swap = (items) => {
+    const before = { ...localStorage };
+    localStorage.clear();
+    Object.assign(localStorage, items);
+    return before;
+  };
+  const before = await page.evaluate(swap, items);
+  await use().finally(() => page.evaluate(swap, before));
+}
+
+/** Whether the middle of an element is in the window, and nothing covers it. */
+export const isInView = (selector, within = page) => within.$eval(selector, (it) => {
+  const { x, y, width, height } = it.getBoundingClientRect();
+  return it.contains(document.elementFromPoint(x + width / 2, y + height / 2));
+});
+
+/** Drops a file on the editor. */
+export const dropFile = (code) => page.$eval(".cm-content", (editor, code) => {
+  const dataTransfer = { files: [new File([code], "main.py")] };
+  editor.dispatchEvent(Object.assign(new Event("drop", { bubbles: true, cancelable: true }), { dataTransfer }));
+}, code);
+
 /** Opens a second tab. Its browser seems to lack JSPI, so it loads no Python. */
 export async function inOldBrowser(fragment, use) {
   const other = new Visitor(await site.browser.newPage());
