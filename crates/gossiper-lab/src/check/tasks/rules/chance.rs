@@ -99,7 +99,8 @@ fn judge_together(trace: &Trace, series: &[Series]) -> Judged {
         Err(Violation::new(text, shown).see(sent).see([Lead::Setup(first.node)]))
     };
     if let Some(choice) = all().find(|choice| choice.peers.len() > FANOUT_MAX) {
-        let text = format!("{who} sends to all {} peers", choice.peers.len());
+        let peers = choice.peers.len();
+        let text = format!("{who} sends to all {peers} peers, but K may be at most {FANOUT_MAX}");
         return Err(Violation::new(text, trace.all(&choice.messages)));
     }
 
