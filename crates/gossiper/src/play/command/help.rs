@@ -46,13 +46,32 @@ The Tab key completes words. After a node's name, it lists all requests.";
 
 /// The help for gossiper's own nodes, or for those of another program.
 pub(in crate::play) fn help(is_own: bool) -> String {
+    if cfg!(target_family = "wasm") {
+        return for_static_page();
+    }
     if is_own {
         return HELP.into();
     }
+    for_other_programs()
+}
+
+fn for_other_programs() -> String {
     let is_for_all = |line: &&str| !line.starts_with("strategy") && !line.contains("Tab key");
     let lines: Vec<&str> = HELP.lines().filter(is_for_all).collect();
     lines.join("\n").replace("configure fanout=3", "share values=[1,2]").replace(", empty", "")
         + "\nThe Tab key completes words."
+}
+
+/// The static page has no terminal, and runs the program as it was when the user pressed Play. Its log is too narrow for
+/// two columns.
+pub(super) fn for_static_page() -> String {
+    let text = for_other_programs()
+        .replace(", such as after you changed the program", "; Play runs your edits")
+        .replace("save FILE", "save");
+    let entries = text.lines().filter_map(|line| line.split_once("  "));
+    let entries = entries.filter(|(command, _)| !["quit", "replay"].contains(command));
+    let entries = entries.map(|(command, meaning)| format!("{command}\n{}", meaning.trim_start()));
+    Vec::from_iter(entries).join("\n\n")
 }
 
 /// The examples of a command in the help.

@@ -111,3 +111,12 @@ fn the_help_explains_every_command() {
         assert!(help::usage(command).contains(command), "{command}");
     }
 }
+
+#[test]
+fn the_help_of_the_static_page_offers_only_what_works_there() {
+    let help = help::for_static_page();
+    assert!(help.contains("\nrestart\nheal, and restart all nodes; Play runs your edits\n"));
+    for absent in ["quit", "replay", "FILE", "Tab key", "  "] {
+        assert!(!help.contains(absent), "{absent}");
+    }
+}
