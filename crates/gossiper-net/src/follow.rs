@@ -115,6 +115,16 @@ impl Begin {
         }
         self
     }
+
+    /// Lets a follower of the newest values get [`Update::TopicRemoved`]. Call this after [`leaving_out`](Self::leaving_out).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_removed_topics(mut self) -> Self {
+        if let log::Begin::Watch(watch) = &mut self.0 {
+            watch.wants_removed_topics = true;
+        }
+        self
+    }
 }
 
 impl From<Since> for Begin {
@@ -167,6 +177,9 @@ pub enum Update {
     /// The digest of the values that a follower has [left out](Begin::leaving_out).
     #[doc(hidden)]
     Resumed(u64),
+    /// A topic's tombstone, which covers its values up to this version. See [`Begin::with_removed_topics`].
+    #[doc(hidden)]
+    TopicRemoved(Arc<str>, u64),
 }
 
 /// Why a key has no value any more. See [`Follower::ending`].
@@ -392,6 +405,7 @@ impl Stream for Follower {
                     *ending = Some(Ending::new(cause));
                     Update::Removed { topic, key }
                 }
+                Yield::TopicRemoved { topic, version } => Update::TopicRemoved(topic, version.0),
                 Yield::Damaged { topic, key } => Update::Damaged { topic, key },
                 Yield::Truncated(_) => Update::Truncated,
                 Yield::Restarted => Update::Restarted,

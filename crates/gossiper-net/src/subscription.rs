@@ -238,6 +238,7 @@ impl Stream for Subscription {
                 Yield::Message(offset, stored) => Event::Message(reading.message(offset, stored)),
                 Yield::Truncated(offset) => Event::Truncated { upto: reading.at(offset) },
                 Yield::Ended { .. }
+                | Yield::TopicRemoved { .. }
                 | Yield::Damaged { .. }
                 | Yield::Resumed(_)
                 | Yield::Restarted

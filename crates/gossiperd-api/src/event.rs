@@ -122,7 +122,18 @@ pub struct Status {
     pub members: u64,
     /// This count includes the node itself.
     pub members_up: u64,
+    /// A watch repeats its status to send the tombstone of a topic. Version 0.13.0 doesn't.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub removed_topic: Option<RemovedTopic>,
     pub status: NodeState,
+}
+
+/// The tombstone of a topic.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RemovedTopic {
+    pub topic: String,
+    /// The removal has ended all values up to this version.
+    pub version: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

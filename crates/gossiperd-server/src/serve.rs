@@ -276,6 +276,8 @@ async fn start_all(args: &DevArgs, secret: &Secret, stop: &Stop) -> Result<Start
         let data = args.data.as_ref().map(|folder| folder.join(&name));
         let (gossiper, router) = start(builder, data.clone(), endpoint, &[], &http).await?;
         log_memory();
+        // Views would take a node that names no cluster for one that has lost its data, and keep the last run's values.
+        gossiper.settle_cluster();
         let lifecycle = Lifecycle::start(gossiper.clone(), data, number > 0);
         if let Some(redis) = &mut redis {
             redis.serve(gossiper.clone());

@@ -48,6 +48,12 @@ impl Gossiper {
         self.0.links.state().links.members().records().filter(|member| member.has_left).count()
     }
 
+    /// Founds the cluster now, as its first message would. Until then, the node names no cluster.
+    #[doc(hidden)]
+    pub fn settle_cluster(&self) {
+        self.0.links.change(|links, now| links.settle(now));
+    }
+
     /// Follows the ids of this node's cluster.
     #[doc(hidden)]
     #[must_use]

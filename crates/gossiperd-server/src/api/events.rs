@@ -70,7 +70,10 @@ fn begin(params: &Beginning, headers: &HeaderMap) -> Result<Begin, Refusal> {
         Some(prefix) => begin.with_prefix(prefix).in_any_order(),
         None => begin,
     };
-    Ok(begin.leaving_out(duration("resume", params.resume.as_deref())?, params.skips_renewals()))
+    let away = duration("resume", params.resume.as_deref())?;
+    let begin = begin.leaving_out(away, params.skips_renewals());
+    // The tombstones of topics travel in `status` events.
+    Ok(if params.status == Some(true) { begin.with_removed_topics() } else { begin })
 }
 
 async fn follow(

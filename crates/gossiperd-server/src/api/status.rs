@@ -9,7 +9,7 @@ use axum::http::{HeaderValue, Method};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use gossiper_net::{ClusterIds, Currency, Gossiper, Statuses};
-use gossiperd_api::event::{self, Event};
+use gossiperd_api::event::{self, Event, RemovedTopic};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -160,11 +160,18 @@ impl Reporter {
         let last = self.notice.report;
         notice.report.has_been_current &=
             is_drained || last.has_been_current || last.state == Currency::CaughtUp;
-        let Report { state, members_up, members, has_been_current } = notice.report;
-        let vouches = state == Currency::CaughtUp && last.state != Currency::CaughtUp;
+        let vouches = notice.report.state == Currency::CaughtUp && last.state != Currency::CaughtUp;
         if vouches && !is_drained || self.is_written && notice == self.notice {
             return;
         }
+        (self.notice, self.is_written) = (notice, true);
+        self.write_last(chunk, None);
+    }
+
+    /// Writes the last notice, which may be a repetition that carries the tombstone of a topic.
+    pub(super) fn write_last(&self, chunk: &mut String, removed_topic: Option<RemovedTopic>) {
+        let notice = &self.notice;
+        let Report { members_up, members, has_been_current, .. } = notice.report;
         let status = event::Status {
             status: notice.report.state(),
             members_up: members_up as u64,
@@ -173,8 +180,8 @@ impl Reporter {
             // This is read after the report, so a member that has just left is in at least one of the counts.
             former_members: self.gossiper.former_members() as u64,
             cluster: notice.cluster.texts().collect(),
+            removed_topic,
         };
-        (self.notice, self.is_written) = (notice, true);
         sse::write(chunk, None, Event::Status(status));
     }
 

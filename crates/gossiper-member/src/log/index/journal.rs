@@ -40,13 +40,15 @@ pub(crate) enum Event {
     /// These keys went with their topic, whose removal has this version. That includes tombstones, because
     /// a watcher may not have read them yet.
     Cleared(Box<Keys>, Version),
+    /// The topic's tombstone has risen to this version. A watcher may have keys from another node that this node never had.
+    TopicRemoved(Version),
 }
 
 impl Event {
     /// How much it counts toward [`KEPT_MAX`].
     fn weight(&self) -> u64 {
         match self {
-            Self::Set(_) | Self::Ended(..) | Self::Expired(..) => 1,
+            Self::Set(_) | Self::Ended(..) | Self::Expired(..) | Self::TopicRemoved(_) => 1,
             Self::Cleared(keys, _) => keys.size().count + REMOVAL_WEIGHT,
         }
     }

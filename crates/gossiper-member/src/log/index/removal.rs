@@ -78,6 +78,11 @@ impl TopicRemoval {
         self.parts.iter().map(|part| part.version).max()
     }
 
+    /// The same, unless the topic had no keys, so that the removal covers no value.
+    pub(crate) fn version_of_keys(&self) -> Option<Version> {
+        self.version().filter(|&version| version > Version::default())
+    }
+
     /// Makes it stay at least as long as a value that it has removed.
     pub(crate) fn extend(&mut self, needed: Needed) {
         if let Some(part) = self.parts.iter_mut().max_by_key(|part| part.version) {

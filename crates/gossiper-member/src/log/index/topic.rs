@@ -157,7 +157,7 @@ impl Effects<'_> {
                 // Its offer has named the key.
                 Event::Set(_) => {}
                 Event::Ended(key, _) | Event::Expired(key, _) => self.touched.add(key),
-                Event::Cleared(..) => self.touched = Touched::All,
+                Event::Cleared(..) | Event::TopicRemoved(_) => self.touched = Touched::All,
             }
             Logged { time, complete_until, end, before, topic: topic.clone(), event }
         });

@@ -78,6 +78,7 @@ struct Figures {
     /// Its messages, if lists show it.
     listed: Option<Amount>,
     has_keys: bool,
+    has_removed_keys: bool,
     has_discarded: bool,
     /// Its place in [`Topics::unused`].
     unused_since: Option<Position>,
@@ -94,6 +95,7 @@ impl Figures {
             last: topic.last,
             listed: (!topic.is_empty()).then_some(amount),
             has_keys: topic.keys().is_some(),
+            has_removed_keys: topic.removal().version_of_keys().is_some(),
             has_discarded: topic.origins.removed().next().is_some(),
             unused_since: is_unused.then_some(topic.last),
         }
@@ -133,6 +135,8 @@ pub(crate) struct Topics {
     listed_sum: Amount,
     /// Those that have keys, so that watchers never have to skip others.
     keyed: PackedSet<(Arc<str>, ())>,
+    /// Those whose tombstone covers keys. Only a watcher that reconnects looks at them.
+    cleared: PackedSet<(Arc<str>, ())>,
     /// Those without any message, by their last positions.
     unused: BTreeSet<(Position, Arc<str>)>,
     /// In the order of [`Scale::ALL`]. Each is `None` until the node is short of that space.
@@ -212,6 +216,11 @@ impl Topics {
         self.keyed.from(start).next().map(|(name, _)| name)
     }
 
+    /// The first topic from a name on whose tombstone covers keys.
+    pub(crate) fn next_cleared(&self, start: Bound<&Arc<str>>) -> Option<&Arc<str>> {
+        self.cleared.from(start).next().map(|(name, _)| name)
+    }
+
     /// The names of the topics in which something has happened after a position.
     pub(crate) fn active_after(&self, after: Position) -> impl Iterator<Item = &Arc<str>> {
         let [mut intact, mut lossy] = [&self.active.intact, &self.active.lossy]
@@ -274,6 +283,7 @@ impl Topics {
             update_names(&mut self.listed, name, before.listed.is_some(), after.listed.is_some());
         }
         update_names(&mut self.keyed, name, before.has_keys, after.has_keys);
+        update_names(&mut self.cleared, name, before.has_removed_keys, after.has_removed_keys);
         if before.unused_since != after.unused_since {
             if let Some(since) = before.unused_since {
                 self.unused.remove(&(since, name.clone()));

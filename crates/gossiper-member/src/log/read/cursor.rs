@@ -20,7 +20,7 @@ use crate::log::index::journal::{Ending, Serial};
 use crate::log::index::origins::Mark;
 use crate::log::index::sources::lineage::Descent;
 use crate::log::{Found, Log, Next, Stored};
-use crate::model::numbers::Position;
+use crate::model::numbers::{Position, Version};
 use crate::model::progress::Progress;
 use crate::model::selection::Selection;
 
@@ -63,6 +63,13 @@ pub enum Yield {
         key: Arc<str>,
         /// The change that has ended it.
         ending: Ending,
+    },
+    /// The tombstone of a topic, for a watcher that has [asked](Watch::wants_removed_topics) for those.
+    TopicRemoved {
+        /// The topic's name.
+        topic: Arc<str>,
+        /// The removal covers all values up to this version.
+        version: Version,
     },
     /// The value of a key is damaged. It comes when it is repaired, and the history isn't over before.
     Damaged {

@@ -50,6 +50,8 @@ pub struct Watch {
     pub skips_renewals: bool,
     /// Whether it takes the first values in any order. Otherwise, those with a prefix come sorted by key.
     pub takes_any_order: bool,
+    /// Whether it gets [`Yield::TopicRemoved`]. That tells a key that went with its topic from a key that the node has lost.
+    pub wants_removed_topics: bool,
 }
 
 /// The values that a watcher has from an earlier subscription.
@@ -133,6 +135,7 @@ pub(crate) struct Feed {
     view: View,
     prefix: Arc<str>,
     takes_any_order: bool,
+    wants_removed_topics: bool,
     phase: Phase,
     /// The feed has handled the messages up to this position, and the journal's entries before `serial`.
     after: Position,
@@ -180,11 +183,15 @@ impl Feed {
         let mut listing = Listing::new(begin.position, !is_new, old_mark);
         listing.resumes = guess.map(|guess| (guess, begin));
         listing.takes_any_order = watch.takes_any_order;
+        // If a watcher that resumes has a key of a removed topic, the digest makes it ask for the full list.
+        listing.lists_removed_topics =
+            watch.wants_removed_topics && !is_new && listing.resumes.is_none();
         Self {
             log,
             view: View::new(selection, Wants::Changes),
             prefix: watch.prefix,
             takes_any_order: watch.takes_any_order,
+            wants_removed_topics: watch.wants_removed_topics,
             phase: Phase::Listing(Box::new(listing)),
             after: begin.position,
             serial,
@@ -331,6 +338,7 @@ impl Feed {
                 away: None,
                 skips_renewals: self.synced.is_some(),
                 takes_any_order: self.takes_any_order,
+                wants_removed_topics: self.wants_removed_topics,
             };
             *self = Self {
                 view: self.view.clone(),
@@ -445,7 +453,7 @@ impl Feed {
                 return entry.end;
             }
             // Previews and the removal of a topic come without the values that they have replaced.
-            if is_selected && !matches!(entry.event, Event::Expired(..)) {
+            if is_selected && !matches!(entry.event, Event::Expired(..) | Event::TopicRemoved(_)) {
                 self.extend_run(index);
             }
             match &entry.event {
@@ -454,6 +462,13 @@ impl Feed {
                     let value = index.keys(&entry.topic).and_then(|keys| keys.value_since(since));
                     if value.is_some_and(|(key, _)| key.starts_with(&*self.prefix)) {
                         self.wanted.push_back(Wanted::Value { topic: entry.topic.clone(), since });
+                    }
+                }
+                // It changes no key, so it goes to the front: a run must end with a change.
+                &Event::TopicRemoved(version) => {
+                    if self.wants_removed_topics {
+                        let topic = entry.topic.clone();
+                        self.ready.push_front(Yield::TopicRemoved { topic, version });
                     }
                 }
                 // It must not overtake the values before it, which aren't read yet.

@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use futures_util::StreamExt as _;
 use gossiper_member::log::MergeKey;
 use gossiper_net::{Follower, Update};
-use gossiperd_api::event::{Event, Resumed, Truncated};
+use gossiperd_api::event::{Event, RemovedTopic, Resumed, Truncated};
 
 use crate::api::json::{message_json, removal_json};
 use crate::api::sse::{self, Audience};
@@ -267,6 +267,11 @@ impl Source {
                 // Clients take an event with an id for a recovery, and would stop backing off.
                 self.position(chunk, &id);
                 sse::write(chunk, None, Event::Live {});
+            } else if let (Update::TopicRemoved(topic, version), Some(reporter)) =
+                (&update, &self.reporter)
+            {
+                let removed = RemovedTopic { topic: (**topic).into(), version: *version };
+                reporter.write_last(chunk, Some(removed));
             } else if let Some(mut event) = self.event(update) {
                 if let Some((_, together)) = event.change_mut() {
                     *together = self.follower.is_together();

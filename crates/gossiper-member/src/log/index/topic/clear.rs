@@ -13,6 +13,7 @@ use super::{Contents, Effects, Shown, Topic};
 use crate::format::meaning::{Meaning, YEAR_MS};
 use crate::log::index::age::{Needed, Times};
 use crate::log::index::changes::Survivors;
+use crate::log::index::journal::Event;
 use crate::log::index::keys::Key;
 use crate::log::index::origins::Mark;
 use crate::log::index::removal::Part;
@@ -33,6 +34,9 @@ impl Topic {
         let Shown { position, id, bytes, meaning, .. } = shown;
         let Some(Meaning::Clear { upto, version }) = meaning else { return };
         self.last = self.last.max(position);
+        if version > self.removal.version().unwrap_or_default() {
+            fx.tell_watchers(|| Event::TopicRemoved(version));
+        }
         let surplus = match self.removal.find(id, fx.messages).filter(|it| it.version == version) {
             Some(_) if is_preview => vec![position],
             Some(preview) => vec![mem::replace(&mut preview.position, position)],

@@ -100,6 +100,8 @@ pub(super) struct Listing {
     pub(super) resumes: Option<(Guess, Mark)>,
     /// See [`Watch::takes_any_order`](super::Watch::takes_any_order).
     pub(super) takes_any_order: bool,
+    /// Whether it lists the tombstones of topics, too.
+    pub(super) lists_removed_topics: bool,
     walk: Walk,
     /// The position of the next value of each topic that the walk has passed.
     turns: BinaryHeap<Turn>,
@@ -113,6 +115,7 @@ impl Listing {
             mark,
             resumes: None,
             takes_any_order: false,
+            lists_removed_topics: false,
             walk: Walk::From(Unbounded),
             turns: BinaryHeap::new(),
         }
@@ -139,7 +142,10 @@ impl Listing {
         while !budget.is_spent() {
             budget.look();
             self.walk = match self.walk.clone() {
-                Walk::From(start) => next_topic(index, selection, &stems, start.as_ref()),
+                Walk::From(start) => {
+                    let with_removed = self.lists_removed_topics;
+                    next_topic(index, selection, &stems, start.as_ref(), with_removed)
+                }
                 Walk::Tombstones { topic, after } => {
                     let keys = index.keys(&topic).filter(|_| self.lists_ended);
                     let all = keys
@@ -147,6 +153,10 @@ impl Listing {
                         .flat_map(|it| it.tombstones(start_of(prefix, after.as_deref())))
                         .take_while(|(key, _)| key.starts_with(prefix));
                     let is_outdated = self.is_before_removal(index, &topic);
+                    let is_removal_news = is_outdated || self.mark.is_none();
+                    if self.lists_removed_topics && is_removal_news && after.is_none() {
+                        list_removal(index, &topic, budget, ended);
+                    }
                     let last = walk(all, budget, |key, tombstone, budget| {
                         if is_outdated || self.is_news(tombstone, index) {
                             let ending = tombstone.ending(&index.messages);
@@ -288,15 +298,28 @@ impl Listing {
     }
 }
 
-/// Looks at one topic with keys, and jumps to the next stem if it lies between them.
+/// Lists the tombstone of a topic, if it has one that covers keys.
+fn list_removal(index: &Index, topic: &Arc<str>, budget: &mut Budget, ended: &mut VecDeque<Yield>) {
+    if let Some(version) = index.topics.get(topic).and_then(|it| it.removal().version_of_keys()) {
+        ended.push_back(Yield::TopicRemoved { topic: topic.clone(), version });
+        budget.hand_over(topic.len());
+    }
+}
+
+/// Looks at one topic with keys, and jumps to the next stem if it lies between them. `with_removed` includes the topics
+/// whose keys went with their removal.
 pub(super) fn next_topic(
     index: &Index,
     selection: &Selection,
     stems: &[Stem],
     start: Bound<&Arc<str>>,
+    with_removed: bool,
 ) -> Walk {
     index.count_steps(1);
-    let Some(name) = index.topics.next_keyed(start) else { return Walk::Done };
+    let removed = with_removed.then(|| index.topics.next_cleared(start)).flatten();
+    let Some(name) = index.topics.next_keyed(start).into_iter().chain(removed).min() else {
+        return Walk::Done;
+    };
     if selection.has(name) {
         return Walk::Tombstones { topic: name.clone(), after: None };
     }

@@ -106,7 +106,7 @@ impl Tally {
             budget.look();
             let (topic, after) = match self.last.take() {
                 Some((topic, key)) => (topic, Some(key)),
-                None => match next_topic(index, selection, &stems, self.topic.as_ref()) {
+                None => match next_topic(index, selection, &stems, self.topic.as_ref(), false) {
                     Walk::Tombstones { topic, .. } | Walk::Values { topic, .. } => (topic, None),
                     Walk::From(next) => {
                         self.topic = next;

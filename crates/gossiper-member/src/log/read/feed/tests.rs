@@ -17,6 +17,7 @@ use crate::model::selection::Selection;
 
 mod generated;
 mod order;
+mod removed_topics;
 mod thrift;
 
 fn watch(log: &Fixture, pattern: &str, known: Known, prefix: &str) -> Cursor {
@@ -53,6 +54,7 @@ fn events(log: &Fixture, cursor: &mut Cursor) -> String {
             format!("{key}={payload}")
         }
         Yield::Ended { key, ending, .. } => format!("{key}:{:?}", ending.reason),
+        Yield::TopicRemoved { topic, version } => format!("{topic}<={}", version.0),
         other => format!("{other:?}"),
     };
     Vec::from_iter(iter::from_fn(|| next(log, cursor)).map(describe)).join(" ")

@@ -64,6 +64,7 @@ impl Watcher {
             away: world.random.chance(2).then_some(Duration::from_secs(3_600)),
             skips_renewals: world.random.chance(3),
             takes_any_order: world.random.chance(2),
+            wants_removed_topics: true,
         };
         let cursor =
             Cursor::new(world.log().clone(), selection.clone(), Begin::Watch(watch.clone()));
@@ -163,8 +164,12 @@ impl Watcher {
                     self.subscribe(world, Known::Nothing);
                 }
             }
+            Yield::TopicRemoved { topic, version } => {
+                assert!(self.selection.has(&topic));
+                assert!(version.0 < *world.log().versions(&topic).start());
+            }
             Yield::Live => {
-                // Only the removal of a topic leaves no tombstone.
+                // Only the removal of a topic leaves no tombstone for each key.
                 for ((topic, key), id) in mem::take(&mut self.unmentioned) {
                     let is_cleared = world.change(id).0.0 < *world.log().versions(&topic).start();
                     assert!(is_cleared, "the watcher never learns that {topic} {key} has ended");
