@@ -16,6 +16,11 @@ export class LostKeys {
     return this.#lost.size;
   }
 
+  /** Whether no key is lost, or a suspect. */
+  get isEmpty() {
+    return this.#lost.size === 0 && this.#suspects.size === 0;
+  }
+
   get hasSuspects() {
     return this.#suspects.size > 0;
   }
@@ -75,11 +80,12 @@ export class LostKeys {
     if (this.size > SHOWN_MAX) shown.push(`and ${this.size - SHOWN_MAX} more`);
     return (
       "the cluster lacks changes that this client keeps, for " +
-      `${shown.join(", ")}. To keep those changes, ` +
+      `${shown.join(", ")}. ` +
+      "`gossiperd set` or `gossiperd remove` settles each key. To keep those changes, " +
       "first copy the view's values or its cache file, " +
       'and make the changes again, as "Restore the whole cluster" in the manual describes. ' +
-      "Without that step, `gossiperd republish` discards them, " +
-      "because it replaces them with the cluster's older values"
+      "Without that step, `gossiperd republish` discards each change " +
+      "for which the cluster has an older value"
     );
   }
 }

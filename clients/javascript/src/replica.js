@@ -19,7 +19,7 @@ import { WORST, areForeign, statusOfEvent } from "./status.js";
 
 // A node that catches up usually needs less. After that, its values are better than none.
 const CATCH_UP_WAIT = 2000;
-// A node of version 0.4 that restarts empty takes up to six seconds to find its peers.
+// A node without seeds that restarts empty takes itself for a cluster, until its peers find it.
 const PROBATION = 10_000;
 // While the client changes nodes, TTLs wait this long: the next node may have their renewals.
 const FAILOVER_WAIT = 2000;
@@ -30,7 +30,7 @@ export const TOMBSTONES_MAX = 10_000;
 // it, and otherwise stays for the retention, by default a week. So a missing tombstone only
 // suggests a loss to a replica that has been current within this time.
 const AWAY_MAX = 24 * 3_600_000;
-// Judging the values that a node lacks takes a scan. The changes of this time share one.
+// Judging the values that a node lacks takes a scan. The removed topics of this time share one.
 const RECHECK_STEP = 1000;
 
 /**
@@ -49,15 +49,16 @@ const RECHECK_STEP = 1000;
  * - A newer change of a key replaces an older one, whichever node sends it.
  * - Only a *trusted* node proves by its silence that a key is gone, and only it can add a key that
  *   is older than the time when the replica was last current. A trusted node has caught up. One
- *   that can't say so, or that knows fewer members than the replica, must outlast `PROBATION`.
+ *   that knows fewer members than the replica must outlast `PROBATION`.
  *   Members that the node knows to have left count as known.
- * - If a trusted node keeps an older value, the replica's change is *lost*. The replica keeps the
- *   change, but isn't current.
- * - So is a value that a trusted node lacks without a newer tombstone, while the node has an older
- *   value in that topic: the removal of the topic would have ended the older value, too.
+ * - If a trusted node keeps an older value, the replica's change is *lost*, unless that change only
+ *   renews the node's value. The replica keeps a lost change, but isn't current.
+ * - A value without a TTL that a trusted node lacks is lost, too, unless the node has a tombstone
+ *   for the key or its topic, or belongs to another cluster.
  * - Records that were loaded from a `Memory` are discarded if a node that has caught up belongs to
  *   another cluster.
- * - The node ends the TTLs of the values that it has. The replica ends the others.
+ * - The node ends the TTLs of the values that it has. The replica ends the others. An expired
+ *   value doesn't return.
  * - A *run* of changes that the node marks as `together` takes effect with its last one.
  * - A node that has `resumed` leaves out values, and sends their digest. If the values that it
  *   hasn't mentioned have that digest, they count as sent. Otherwise, the connection is void.
@@ -76,10 +77,10 @@ export class Replica {
   /** When to judge the values that the node lacks. */
   #recheckAt = Infinity;
   /**
-   * The node's oldest value in each topic where the replica keeps values that it lacks.
-   * @type {Set<string>}
+   * The versions of the node's tombstones of topics, until that time.
+   * @type {Map<string, number>}
    */
-  #witnesses = new Set();
+  #removedTopics = new Map();
   /** The records may be from any cluster, until the replica has been current. */
   #isUnmarked;
   #warn;
@@ -166,8 +167,7 @@ export class Replica {
   }
 
   get isCurrent() {
-    const isBelieved = this.#isTrusted || this.#status.state === "unknown";
-    return this.isLive && isBelieved && this.#damaged.size === 0 && this.lost.size === 0;
+    return this.isLive && this.#isTrusted && this.#damaged.size === 0 && this.lost.size === 0;
   }
 
   /** Why the replica isn't current, though its node answers. */
@@ -206,10 +206,7 @@ export class Replica {
         this.#begin(now);
         break;
       case "status":
-        this.#status = statusOfEvent(data);
-        this.#formerMembers = data.former_members ?? 0;
-        this.#nodeCluster = data.cluster ?? [];
-        if (this.#witnesses.size > 0 && this.#nodeCluster.length === 0) this.#recheckAt = now;
+        this.#takeStatus(data, now);
         break;
       case "resumed":
         this.#resume(BigInt(`0x${data.digest}`));
@@ -220,8 +217,7 @@ export class Replica {
       case "message":
       case "removed":
       case "truncated":
-        // Nodes of version 0.4 can't select by prefix.
-        if (!this.#isVoid && data.key?.startsWith(this.prefix)) this.#gather(kind, data, now);
+        if (!this.#isVoid && data.key !== undefined) this.#gather(kind, data, now);
     }
     this.#judge(now, kind === "live");
     if (!this.#hasAll || !this.#isTrusted) this.#grace.begin(this.#confirmed());
@@ -234,7 +230,7 @@ export class Replica {
     if (kind === "tick") {
       const hasWaited = this.#hasAll || now >= this.#liveUntil + FAILOVER_WAIT;
       if (this.#isUsable && hasWaited) this.#expire(now);
-    } else if (this.isCurrent && this.#isTrusted) {
+    } else if (this.isCurrent) {
       this.#currentAt = Date.now();
       this.#isUnmarked = false;
     }
@@ -253,6 +249,20 @@ export class Replica {
     return this.#updates.splice(0);
   }
 
+  /** @param {any} data @param {number} now */
+  #takeStatus(data, now) {
+    const { former_members = 0, cluster = [], removed_topic: removed } = data;
+    if (!this.lost.isEmpty && String(cluster) !== String(this.#nodeCluster)) this.#recheckAt = now;
+    this.#status = statusOfEvent(data);
+    this.#formerMembers = former_members;
+    this.#nodeCluster = cluster;
+    // The node sends `removed` for its own keys, so this only matters for those that it lacks.
+    if (!removed || (this.isCurrent && this.lost.isEmpty)) return;
+    const version = Math.max(removed.version, this.#removedTopics.get(removed.topic) ?? 0);
+    this.#removedTopics.set(removed.topic, version);
+    this.#recheckAt = Math.min(this.#recheckAt, now + RECHECK_STEP);
+  }
+
   /** @param {number} now */
   #begin(now) {
     if (this.#hasAll) this.#liveUntil = now;
@@ -262,7 +272,7 @@ export class Replica {
     this.#damaged.clear();
     this.#run.clear();
     this.#nextPosition = "";
-    this.#witnesses.clear();
+    this.#removedTopics.clear();
     this.#hasAll = this.#isTrusted = this.#isUsable = this.#isVoid = this.hasDoubt = false;
     this.#recheckAt = Infinity;
     this.#nextEnd = -Infinity;
@@ -278,10 +288,10 @@ export class Replica {
     this.#members = Math.max(this.#members, members);
     this.#laggingSince = isLagging ? Math.min(this.#laggingSince, now) : Infinity;
     const isUsable = !isLagging || now >= this.#laggingSince + CATCH_UP_WAIT;
-    let isTrusted = state === "caught_up" || state === "unknown";
+    let isTrusted = state === "caught_up";
     const hasForgotten = members + (this.#formerMembers ?? 0) < this.#members;
     if (hasForgotten && state === "caught_up") isTrusted = this.#formerMembers !== undefined;
-    this.#isOnProbation ||= isTrusted && (state === "unknown" || hasForgotten);
+    this.#isOnProbation ||= isTrusted && hasForgotten;
     if (this.#isOnProbation) isTrusted &&= now >= this.#began + PROBATION;
     if (isTrusted && members > 0) this.#members = members;
     mustMerge ||= (isUsable && !this.#isUsable) || (isTrusted && !this.#isTrusted);
@@ -354,7 +364,6 @@ export class Replica {
     const held = this.records.get(name);
     const hadOurs = held !== undefined && this.#atNode.get(name) === held;
     this.#atNode.set(name, told);
-    if (this.#witnesses.has(name)) this.#recheckAt = Math.min(this.#recheckAt, now + RECHECK_STEP);
     if (this.#isUsable || !(hasValue(told) || hasValue(held))) {
       this.#merge(name, told, now, hadOurs, this.#hasAll);
     }
@@ -376,40 +385,32 @@ export class Replica {
    */
   #judgeLacking(now) {
     const present = new Set([...this.#atNode.keys(), ...this.#damaged]);
-    /** @type {Map<string, { name: string, version: number }>} */
-    const oldest = new Map();
-    for (const [name, told] of this.#atNode) {
-      const { topic, version = Infinity } = told.data;
-      const isOldest = version < (oldest.get(topic)?.version ?? Infinity);
-      if (isOldest && hasValue(told)) oldest.set(topic, { name, version });
-    }
     const isRecent = !this.#isUnmarked && Date.now() <= this.#currentAt + AWAY_MAX;
     const dropped = [];
-    this.#witnesses.clear();
+    this.hasDoubt = false;
     for (const [name, held] of this.records) {
       if (present.has(name) || !hasValue(held)) continue;
+      const { topic, key, id } = held.data;
+      // The versions of two clusters say nothing about each other.
+      const version = this.#isForeign ? undefined : this.#removedTopics.get(topic);
       if (now < this.#grace.endOf(name)) {
         this.#nextEnd = Math.min(this.#nextEnd, held.ends);
-        continue;
-      }
-      const witness = oldest.get(held.data.topic);
-      const isLost =
-        held.ends === Infinity &&
-        this.#nodeCluster.length > 0 &&
-        (isRecent || this.lost.has(name)) &&
-        witness !== undefined &&
-        witness.version < held.data.version;
-      if (isLost) {
+      } else if (version !== undefined && (held.data.version ?? 0) <= version) {
+        const data = { topic, key, id, version, removed: true, reason: "removed" };
+        this.#store(name, { data, ends: Infinity });
+      } else if (held.ends < Infinity) {
+        this.#inferEnd(name, held, held.ends <= now);
+      } else if (!this.#isForeign && (isRecent || this.lost.has(name))) {
         this.lost.suspect(name, now);
         present.add(name);
-        this.#witnesses.add(witness.name);
+        this.hasDoubt = true;
       } else {
-        this.#inferEnd(name, held, held.ends <= now);
-        if (held.ends === Infinity) dropped.push(name);
+        this.#inferEnd(name, held, false);
+        dropped.push(name);
       }
     }
     this.lost.retain((name) => present.has(name));
-    this.hasDoubt = this.#witnesses.size > 0;
+    this.#removedTopics.clear();
     this.#recheckAt = Infinity;
     if (dropped.length === 0) return;
     const some = dropped.slice(0, 10).join(", ");
@@ -424,8 +425,9 @@ export class Replica {
   #merge(name, told, now, hadOurs, isChange) {
     if (this.#isForeign && this.#loaded.has(name)) this.#discard(name);
     const held = this.records.get(name);
-    if (held && !this.renewals && isRenewal(told, held) && (compare(told, held) ?? 0) < 0) {
-      // The node won't send the later renewals. The newer version still refuses older changes.
+    if (held && isRenewal(told, held) && (compare(told, held) ?? 0) < 0) {
+      // The later renewals may never come: the stream skips them, or a power failure has undone
+      // them. The newer version still refuses older changes.
       told = { ...held, ends: Math.max(held.ends, told.ends) };
       this.#atNode.set(name, told);
     }
@@ -433,7 +435,10 @@ export class Replica {
     const isOlder = (order ?? 0) < 0;
     if (this.#isTrusted && !hasValue(told) && !(isOlder && hasValue(held))) this.lost.clear(name);
     if (hasValue(told)) {
-      if (this.#accepts(told, held, order, hadOurs, isChange)) return this.#store(name, told);
+      const isAlive = !isSpent(told, held, order, isChange, now);
+      if (isAlive && this.#accepts(told, held, order, hadOurs, isChange)) {
+        return this.#store(name, told);
+      }
       // A node that lacks the removal of a topic has the value whose id the tombstone has.
       const isLacking = isOlder || (order === 0 && told.ends === Infinity);
       if (isLacking && this.#isTrusted) this.lost.suspect(name, now);
@@ -448,15 +453,12 @@ export class Replica {
       this.#atNode.delete(name);
     } else if (covers(told, held)) {
       return this.#store(name, { ...told, data: { ...told.data, id: held.data.id } });
-    } else if (this.#isTrusted && isOlder) {
-      // An older removal only shows that the node lacks the value.
+    } else if (this.#isTrusted && isOlder && !(hadOurs && told.data.reason === "expired")) {
+      // Unless the node had an earlier renewal of the value, an older removal only shows that the
+      // node lacks the value.
       this.#atNode.delete(name);
       this.#recheckAt = now;
-    } else if (
-      (hadOurs && !(told.data.version < held.data.version)) ||
-      this.#isTrusted ||
-      this.#status.state === "unknown"
-    ) {
+    } else if ((hadOurs && !(told.data.version < held.data.version)) || this.#isTrusted) {
       return this.#inferEnd(name, held, told.data.reason === "expired");
     }
     this.#nextEnd = Math.min(this.#nextEnd, held?.ends ?? Infinity);
@@ -538,6 +540,19 @@ export class Replica {
     this.#tombstones.delete(oldest);
     this.records.delete(oldest);
   }
+}
+
+/**
+ * Whether a value must not add its key to the replica, because its TTL is over. A node reports an
+ * expiry up to a second late, and its clock may lag behind the client's. So a value that has lapsed
+ * here only returns if the node has a later renewal, or gives the value clearly more time.
+ * @param {KeyRecord} told @param {KeyRecord | undefined} held
+ * @param {number | undefined} order @param {boolean} isChange @param {number} now
+ */
+function isSpent(told, held, order, isChange, now) {
+  if (held ? hasValue(held) : isChange) return false;
+  const isKnown = held !== undefined && hasLapsed(held) && (order ?? 0) <= 0;
+  return told.ends <= now + (isKnown ? FAILOVER_WAIT : 0);
 }
 
 /** @param {{ topic: string, key: string }} data */

@@ -5,13 +5,13 @@ import { RefusedError, UnavailableError } from "./errors.js";
 import { ExpiryCheck } from "./expiries.js";
 import { EVENTS } from "./nodes.js";
 import { Alarm, onAbort } from "./signals.js";
-import { UNKNOWN, WORST, isBetter, isGood, statusOf, statusOfEvent } from "./status.js";
+import { WORST, isBetter, isGood, statusOf, statusOfEvent } from "./status.js";
 import { Connection, Outage } from "./stream.js";
 import { isUntrusted } from "./tls.js";
 import { traceOf } from "./warnings.js";
 
 /** @import { Event } from "./cursors.js" */
-/** @import { Nodes, Request } from "./nodes.js" */
+/** @import { Nodes } from "./nodes.js" */
 /** @import { Replica } from "./replica.js" */
 /** @import { Status } from "./status.js" */
 
@@ -23,13 +23,6 @@ const SURVEY = 1000;
 const TICK = 250;
 // No node can place this position, so a stream that resumes there has every tombstone.
 const NOWHERE = "none";
-// A node waits ten seconds for a crashed member. The living ones usually answer much sooner.
-const WAIT_UNTIL_CAUGHT_UP = {
-  path: "/v1/caught-up",
-  query: { timeout: "2s" },
-  wait: 2000,
-  tolerates: "not_caught_up",
-};
 
 /** @param {string} kind @param {unknown} [data] @returns {Event} */
 const event = (kind, data) => ({ id: "", kind, data });
@@ -56,9 +49,6 @@ export class Watch {
   /** The current stream started at `NOWHERE`. */
   #hasTombstones = false;
   #failed = "";
-  #waitedFor = "";
-  /** The URLs that have refused to resume. A load balancer may fail every second request. */
-  #refusesSavings = new Set();
   /** The node that a search has found. */
   #better = "";
   /** @type {AbortController | undefined} */
@@ -178,7 +168,7 @@ export class Watch {
     this.#wasRefused &&= this.outage.failures > 0;
     if (!(error instanceof RefusedError)) return this.outage.fail(url, error);
     if (error.status === 400 && this.#replica.position) {
-      // An older node may not understand the position, and the stream also works without it.
+      // The position may come from a cache file, and the stream also works without it.
       this.#replica.position = "";
       return;
     }
@@ -194,56 +184,34 @@ export class Watch {
   /** @param {string} url */
   async #connect(url) {
     const [nodes, { signal }] = [this.#nodes, this.#stop];
-    const { patterns, prefix, position, records } = this.#replica;
-    // A node that can't report its status gets a moment to catch up. That lasts until a stream
-    // opens, because a load balancer may fail every second request.
-    if (records.size > 0 && nodes.features.get(url)?.length === 0 && this.#waitedFor !== url) {
-      this.outage.unwrap(await nodes.trySend(url, { ...WAIT_UNTIL_CAUGHT_UP, signal }));
-      this.#waitedFor = url;
-    }
-    const { body, headers, hasOptional } = await this.#open(url, {
+    const { patterns, prefix, position, renewals, away } = this.#replica;
+    const opened = await nodes.open(url, {
       path: "/v1/events",
-      query: { topic: patterns, from: "latest" },
-      optional: { heartbeat: "1s", status: "true", prefix: prefix || undefined },
+      query: {
+        topic: patterns,
+        from: "latest",
+        heartbeat: "1s",
+        status: "true",
+        prefix: prefix || undefined,
+        renewals: renewals ? undefined : "false",
+        resume: ["", NOWHERE].includes(position) ? undefined : `${away}s`,
+      },
       // The node then names the keys that have ended, which also counts if it is isolated.
       headers: position ? { "last-event-id": header("a position", position) } : {},
       timeout: nodes.count > 1 ? SILENCE * (1 + this.outage.failures) : Infinity,
       expects: EVENTS,
       signal,
     });
+    const { body, headers } = this.outage.unwrap(opened);
     this.#connection = new Connection(url, body);
     this.#hasTombstones = position === NOWHERE;
     if (signal.aborted) this.disconnect();
-    this.#waitedFor = "";
     this.#reported = undefined;
-    this.#status = hasOptional ? statusOf(headers) : UNKNOWN;
-    this.silence = Math.min(nodes.idleTimeout, this.#status === UNKNOWN ? Infinity : SILENCE);
+    this.#status = statusOf(headers);
+    this.silence = Math.min(nodes.idleTimeout, SILENCE);
     this.outage.hasBegun = true;
     this.#steerSearch();
     return this.#status;
-  }
-
-  /**
-   * Asks the node to leave out what the replica doesn't need. Version 0.5 refuses that.
-   * @param {string} url @param {Request} request
-   */
-  async #open(url, request) {
-    const [nodes, replica] = [this.#nodes, this.#replica];
-    const renewals = replica.renewals ? undefined : "false";
-    const resume = ["", NOWHERE].includes(replica.position) ? undefined : `${replica.away}s`;
-    const isOld = this.#refusesSavings.has(url) || nodes.features.get(url)?.length === 0;
-    if ((renewals || resume) && !isOld) {
-      try {
-        const query = { ...request.query, renewals, resume };
-        return this.outage.unwrap(await nodes.open(url, { ...request, query }));
-      } catch (error) {
-        if (!(error instanceof RefusedError) || error.status !== 400) throw error;
-        this.#refusesSavings.add(url);
-      }
-    }
-    const answer = this.outage.unwrap(await nodes.open(url, request));
-    this.#refusesSavings.clear();
-    return answer;
   }
 
   async #choose() {

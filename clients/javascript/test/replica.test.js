@@ -8,17 +8,18 @@ import { test } from "node:test";
 import { Cache } from "../src/cache.js";
 import { digestOf } from "../src/records.js";
 import { Replica } from "../src/replica.js";
-import { UNKNOWN, statusOfEvent } from "../src/status.js";
+import { statusOfEvent } from "../src/status.js";
 import { PACKAGE } from "./cluster.js";
 
-function dataOf([key, version, ...rest], isOld) {
+function dataOf([key, version, ...rest]) {
   if (version === undefined) return { topic: "t", key };
-  const { by = 1, age = 0, ttl } = Object.fromEntries(rest.map((it) => it.split("=")));
+  const options = Object.fromEntries(rest.map((it) => it.split("=")));
+  const { by = 1, age = 0, ttl, left = ttl } = options;
   return {
     ...{ topic: "t", key, id: `${by}-1-${version}`, time_ms: Date.now() - age * 1000 },
-    version: isOld ? undefined : Number(version),
+    version: options.version ? undefined : Number(version),
     lifetime_ms: ttl && ttl * 1000,
-    expires_in_ms: ttl && ttl * 1000,
+    expires_in_ms: left && left * 1000,
   };
 }
 
@@ -35,7 +36,7 @@ async function reloaded(memory, renewals) {
 /** Returns the replica, and the values that it has delivered. */
 async function play(steps) {
   const values = new Map();
-  let [replica, now, isOld] = [new Replica(["t"], "", () => {}), performance.now(), false];
+  let [replica, now, status] = [new Replica(["t"], "", () => {}), performance.now(), {}];
   const handle = (kind, data) => {
     for (const { key, payload } of replica.handle({ id: "", kind, data }, now)) {
       if (payload) values.set(key, payload);
@@ -74,16 +75,17 @@ async function play(steps) {
       const [members_up, members] = counts.split("/").map(Number);
       const cluster = /of=(.*)/.exec(step)?.[1].split(",");
       const former_members = Number(/former=(\d+)/.exec(step)?.[1] ?? 0);
-      const data = { status: words[0], members_up, members, former_members, cluster };
-      isOld = words[0] === "unknown";
-      if (kind === "connect") handle("connected", isOld ? UNKNOWN : statusOfEvent(data));
-      if (!isOld) handle("status", data);
+      status = { status: words[0], members_up, members, former_members, cluster };
+      if (kind === "connect") handle("connected", statusOfEvent(status));
+      handle("status", status);
+    } else if (kind === "removed_topic") {
+      handle("status", { ...status, removed_topic: { topic: "t", version: Number(words[0]) } });
     } else if (kind === "wait") {
       now += words[0] * 1000;
       handle("tick");
     } else if (kind === "set") {
       const payload = /value=(\S+)/.exec(step)?.[1] ?? words[1];
-      handle("message", { ...dataOf(words, isOld), payload, together });
+      handle("message", { ...dataOf(words), payload, together });
     } else if (kind === "removed" || kind === "expired") {
       handle("removed", { ...dataOf(words), reason: kind, together });
     } else if (kind === "dropped") {
@@ -146,8 +148,8 @@ function* history(seed) {
     const known = log.filter((_, at) => !isPartitioned || at < log.length - 8 || below(2) === 0);
     const keys = new Map();
     for (const change of known) {
-      if (change.key) keys.set(change.key, change);
-      else keys.clear();
+      if (!change.key) keys.clear();
+      keys.set(change.key, change.key ? change : { ...change, ends: 0 });
     }
     const state = pick(["caught_up", "caught_up", "isolated", "catching_up"]);
     yield { state, now, keys: [...keys.values()], known: known.map((it) => it.version) };
@@ -155,6 +157,7 @@ function* history(seed) {
 }
 
 function stepOf({ key, version, ends }, now) {
+  if (!key) return `removed_topic ${version}`;
   if (ends <= now) return `${ends ? "expired" : "removed"} ${key} ${version}`;
   return `set ${key} ${version}${ends < Infinity ? ` ttl=${ends - now}` : ""}`;
 }
@@ -202,7 +205,7 @@ test("a resumed view equals a freshly loaded one", async () => {
   assert.ok(resumptions > fallbacks && fallbacks > 0);
 });
 
-test("a kept key costs a scan only when the oldest value changes", (t) => {
+test("a kept key costs a scan only when its topic is removed", (t) => {
   const replica = new Replica(["t"], "", () => {});
   // Each scan ends with this call.
   const scans = t.mock.method(replica.lost, "retain").mock;
@@ -226,12 +229,24 @@ test("a kept key costs a scan only when the oldest value changes", (t) => {
     wait();
   }
   assert.deepEqual([scans.callCount(), replica.lost.names], [2, [["t", "n"]]]);
-  assert.match(replica.lost.describe(), /To keep .* `gossiperd republish` discards/);
-  set("a", 60);
-  set("b", 60);
+  assert.match(replica.lost.describe(), /`gossiperd remove` settles .* To keep .* discards/);
+  for (const version of [3, 4]) {
+    handle("status", { ...status, removed_topic: { topic: "t", version } });
+  }
   wait();
   wait();
   assert.deepEqual([scans.callCount(), replica.lost.names], [3, []]);
+});
+
+test("a lacking key is only lost to a view that was current within a day", async () => {
+  const { replica: before } = await play(["connect caught_up of=prod", "set k 1", "live"]);
+  const keeps = (hours) => {
+    const memory = { ...before.memory, currentAt: Date.now() - hours * 3_600_000 };
+    const replica = new Replica(["t"], "", () => {}, memory);
+    replica.handle({ id: "", kind: "connected", data: { state: "caught_up", members: 3 } }, 0);
+    return replica.handle({ id: "", kind: "live" }, 0).length === 0;
+  };
+  assert.deepEqual([23, 25].map(keeps), [true, false]);
 });
 
 test("a shared file keeps a key that its most current writer holds", async () => {

@@ -77,10 +77,10 @@ test("without a node, a view keeps its values until their TTL ends", async (clus
   await waitUntil(() => view.isCurrent);
 });
 
-test("a key vanishes if a caught-up node lacks it", async (cluster) => {
+test("a key with a TTL vanishes if a caught-up node lacks it", async (cluster) => {
   const node = await cluster.newestNode();
   const topic = cluster.client(node).topic("t");
-  await topic.set("k", "1");
+  await topic.set("k", "1", { ttl: 4_000_000 });
   const next = changesOf(await topic.view());
   await node.kill();
   node.erase();

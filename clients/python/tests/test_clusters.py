@@ -114,7 +114,7 @@ def assert_kept(view, node, **options):
     """The file isn't foreign, so its value stays, and the view says that the node lacks it."""
     with view(node, **options) as states:
         state = first(states, "lost")
-    assert (state["values"]["k"], state["lost"]) == ("newer", ["k"])
+    assert state["values"]["k"] == "newer" and "k" in state["lost"]
 
 
 @pytest.fixture
@@ -216,9 +216,40 @@ def test_a_view_names_what_a_restored_cluster_lacks_until_it_is_republished(clus
         keeping, discarding = state["problem"].split("`gossiperd republish`")
         assert "flag" in keeping and "To keep" in keeping and "discards" in discarding
         subprocess.run([GOSSIPERD, "republish", "--all", "--url", node.url], check=True)
+        state = next(it for it in states if it["lost"] == ["switch"])
+        assert (state["values"]["switch"], state["current"]) == ("off", False)
+        cluster.client(node).topic("t").remove("switch")
         state = first(states, "current")
         assert (state["values"], state["lost"]) == (dict.fromkeys(state["values"], "good"), [])
         assert len(state["values"]) == 3
+
+
+def test_a_view_and_its_cache_keep_the_last_copy_of_what_an_emptied_node_lacks(cluster, view):
+    node = cluster.node()
+    write(cluster, node, checkout="off", unwanted="1")
+    with view(node) as states:
+        first(states, "current")
+        node.kill()
+        node.erase()
+        node.start()
+        state = next(it for it in states if "settles each key" in (it["problem"] or ""))
+        assert not state["current"] and "checkout" in state["problem"]
+    node.kill()
+    with view(node) as states:
+        assert next(states)["values"] == {"checkout": "off", "unwanted": "1"}
+        node.start()
+        assert first(states, "lost")["lost"] == ["checkout", "unwanted"]
+        write(cluster, node, checkout="off")
+        cluster.client(node).topic("t").remove("unwanted")
+        next(it for it in states if it["current"] and it["values"] == {"checkout": "off"})
+
+
+def test_a_topic_that_was_removed_meanwhile_is_no_lost_change(cluster, view):
+    node = cluster.node()
+    write(cluster, node, k="1")
+    fill(view, node)
+    subprocess.run([GOSSIPERD, "remove-topic", "t", "--url", node.url], check=True)
+    assert fill(view, node) == {}
 
 
 def test_a_removal_before_the_position_of_a_cache_is_no_lost_change(cluster, view):

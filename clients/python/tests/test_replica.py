@@ -21,7 +21,7 @@ BLOCKS = (CLIENTS / "replica-cases.txt").read_text().strip().split("\n\n")[1:]
 CASES = dict(block.split("\n", 1) for block in BLOCKS)
 
 
-def data_of(key, version=None, *rest, is_old=False):
+def data_of(key, version=None, *rest):
     data = {"topic": "t", "key": key}
     if version is None:
         return data
@@ -31,12 +31,15 @@ def data_of(key, version=None, *rest, is_old=False):
     data["time_ms"] = (time.time() - int(options["age"])) * 1000
     if "ttl" in options:
         data["lifetime_ms"] = data["expires_in_ms"] = int(options["ttl"]) * 1000
-    return data if is_old else data | {"version": int(version)}
+    if "left" in options:
+        data["expires_in_ms"] = int(options["left"]) * 1000
+    return data if "version" in options else data | {"version": int(version)}
 
 
 def play(steps, folder):
     """Returns the replica, and the values that it has delivered."""
-    replica, now, is_old, values = Replica(["t"], ""), _clock.now(), False, {}
+    replica, now, values = Replica(["t"], ""), _clock.now(), {}
+    status = {}
     for step in steps:
         kind, *words = step.removesuffix(" +").split()
         data = None
@@ -68,20 +71,20 @@ def play(steps, folder):
                 data = {"digest": f"{digest:x}"}
             case "connect" | "status":
                 up, members = map(int, [*(it for it in words if "/" in it), "3/3"][0].split("/"))
-                is_old = words[0] == "unknown"
                 data = {"status": words[0], "members_up": up, "members": members}
                 if "former=" in step:
                     data["former_members"] = int(step.split("former=")[1].split()[0])
                 if words[-1].startswith("of="):
                     data["cluster"] = words[-1].removeprefix("of=").split(",")
                 if kind == "connect":
-                    status = Status() if is_old else Status.of_event(data)
-                    assert not replica.handle(Event("", "connected", status), now)
-                kind = "heartbeat" if is_old else "status"
+                    assert not replica.handle(Event("", "connected", Status.of_event(data)), now)
+                kind, status = "status", data
+            case "removed_topic":
+                kind, data = "status", status | {kind: {"topic": "t", "version": int(words[0])}}
             case "wait":
                 kind, now = "tick", now + int(words[0])
             case "set":
-                kind, data = "message", data_of(*words, is_old=is_old)
+                kind, data = "message", data_of(*words)
             case "removed" | "expired":
                 kind, data = "removed", data_of(*words) | {"reason": kind}
             case "dropped":
@@ -154,7 +157,8 @@ VISIT = 8
 def history(dice):
     """Yields the nodes of some failovers: each one's state, time, keys, and known versions.
 
-    A key has its version, and when its value ends: 0 for a removal, and `inf` without a TTL.
+    A key has its version, and when its value ends: 0 for a removal, and `inf` without a TTL. The
+    key `None` is the tombstone of the topic.
     """
     log, versions = [], itertools.count(1)
     for now in range(0, dice.randint(2, 7) * VISIT, VISIT):
@@ -168,12 +172,14 @@ def history(dice):
         known = log[:-8] + [it for it in log[-8:] if not is_partitioned or dice.random() < 0.5]
         keys = {}
         for version, key, ends in known:
-            keys = keys | {key: (version, ends)} if key else {}
+            keys = keys | {key: (version, ends)} if key else {None: (version, 0)}
         state = dice.choice(["caught_up", "caught_up", "isolated", "catching_up"])
         yield state, now, keys, {version for version, _, _ in known}
 
 
 def step_of(key, version, ends, now):
+    if key is None:
+        return f"removed_topic {version}"
     if ends <= now:
         return f"{'expired' if ends else 'removed'} {key} {version}"
     return f"set {key} {version}" + (f" ttl={ends - now}" if ends < math.inf else "")
@@ -231,6 +237,16 @@ def test_a_shared_file_keeps_a_key_that_its_most_current_writer_holds(end, step,
     assert record.has_value and record.ends > current.records["t", "k"].ends - 5
 
 
+@pytest.mark.parametrize(("hours", "kept"), [(23, ["k"]), (25, [])])
+def test_a_lacking_key_is_only_lost_to_a_view_that_was_current_within_a_day(hours, kept, tmp_path):
+    replica, _ = play(["connect caught_up of=prod", "set k 1", "live"], tmp_path)
+    memory = replica.memory._replace(current_at=time.time() - hours * 3600)
+    replica = Replica(["t"], "", memory)
+    replica.handle(Event("", "connected", Status("caught_up", 3, 3)), 0)
+    replica.handle(Event("", "live", {}), 0)
+    assert [key for (_, key), it in replica.records.items() if it.has_value] == kept
+
+
 def test_tombstones_are_bounded():
     replica = Replica(["t"], "")
     replica.handle(Event("", "connected", Status("caught_up", 3, 3)), 0)
@@ -241,7 +257,7 @@ def test_tombstones_are_bounded():
     assert (len(replica.records), len(replica._at_node)) == (TOMBSTONES_MAX, 0)
 
 
-def test_a_kept_key_costs_a_scan_only_when_the_oldest_value_changes(tmp_path, monkeypatch):
+def test_a_kept_key_costs_a_scan_only_when_its_topic_is_removed(tmp_path, monkeypatch):
     scans, judge = [], Replica._judge_lacking
     monkeypatch.setattr(Replica, "_judge_lacking", lambda *it: scans.append(judge(*it)))
     visit = ["connect caught_up of=prod", "set a 1", "set b 2", "set c 3", "live"]
@@ -251,7 +267,7 @@ def test_a_kept_key_costs_a_scan_only_when_the_oldest_value_changes(tmp_path, mo
     play([*steps, "lost_keys new"], tmp_path)
     assert len(scans) == 2, "one for each connection"
     scans.clear()
-    play([*steps, "set a 60", "set b 60", "wait 2", "wait 2", "lost_keys"], tmp_path)
+    play([*steps, "removed_topic 4", "removed_topic 5", "wait 2", "wait 2", "lost_keys"], tmp_path)
     assert len(scans) == 3
 
 

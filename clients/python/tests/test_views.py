@@ -114,10 +114,10 @@ def test_without_a_node_a_view_keeps_its_values_until_their_ttl_ends(cluster):
     wait_until(lambda: view.is_current)
 
 
-def test_a_key_vanishes_if_a_caught_up_node_lacks_it(cluster):
+def test_a_key_with_a_ttl_vanishes_if_a_caught_up_node_lacks_it(cluster):
     node = cluster.node()
     topic = cluster.client(node).topic("t")
-    topic.set("k", "1")
+    topic.set("k", "1", ttl=4000)
     changes = changes_of(topic.view())
     node.kill()
     node.erase()

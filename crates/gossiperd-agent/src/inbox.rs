@@ -70,7 +70,7 @@ impl Inbox {
                         Some(change(&entry.message, Some(entry.value.clone()))),
                     );
                 }
-                // A lone node that has lost its data lacks every key, and has caught up.
+                // No tombstone says that the key was removed, so its file stays.
                 Update::Removed(removal) if removal.is_inferred => {
                     _ = held.insert(removal.key, None)
                 }
@@ -83,8 +83,11 @@ impl Inbox {
                     is_live = false;
                     self.has_reconnected.notify_one();
                 }
-                Update::Live => (is_live, source.has_values) = (true, true),
-                Update::Lost => source.lost = view.lost_keys().map(|(_, key)| key.into()).collect(),
+                Update::Live => {
+                    (is_live, source.has_values) = (true, true);
+                    note_lost_keys(&mut source, &view);
+                }
+                Update::Lost => note_lost_keys(&mut source, &view),
                 _ => {}
             }
             source.is_caught_up = is_live && view.is_caught_up();
@@ -100,6 +103,11 @@ impl Inbox {
             }
         }
     }
+}
+
+fn note_lost_keys(source: &mut Source, view: &View) {
+    source.lost = view.lost_keys().map(|(_, key)| key.into()).collect();
+    source.lacking = view.lacking_keys().map(|(_, key)| key.into()).collect();
 }
 
 /// Compares the node's cluster with the folder's. A node that doesn't know its cluster changes nothing.

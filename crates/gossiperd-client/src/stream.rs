@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 use super::RETRY_PAUSE;
 use super::events::{Block, Parser};
 use crate::Failure;
-use crate::remote::{Remote, Status, has_features, not_a_node};
+use crate::remote::{Remote, Status, not_a_node};
 
 /// A node sends something at least this often, unless the request asks for more.
 const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -36,7 +36,7 @@ pub enum Item {
 pub enum Care {
     /// Wait for a slow node, because no other is known.
     Patient,
-    /// Ask for frequent heartbeats. Version 0.4 sends none.
+    /// Ask for frequent heartbeats.
     Vigilant,
 }
 
@@ -83,7 +83,7 @@ impl<'a> Stream<'a> {
 
     /// Takes the response of [`Self::open`].
     pub fn new(remote: &'a Remote, response: Response, care: Care) -> Self {
-        let is_vigilant = care == Care::Vigilant && has_features(response.headers());
+        let is_vigilant = care == Care::Vigilant;
         Self {
             remote,
             response,
@@ -93,11 +93,6 @@ impl<'a> Stream<'a> {
             waiting_since: None,
             lookout: pending().boxed(),
         }
-    }
-
-    /// Whether the node runs version 0.4 or earlier.
-    pub fn is_old(&self) -> bool {
-        !has_features(self.response.headers())
     }
 
     /// When to connect again. Streams that end at once must not make a busy loop.

@@ -2,8 +2,8 @@
 //!
 //! `view/link.rs` keeps a stream open at the best node, in a task of its own. `view/state.rs` decides what
 //! its events mean, without I/O. A key never goes back to an older value. It vanishes only when it is
-//! removed, when its TTL ends, or when a node that has caught up lacks it, and nothing shows that the
-//! cluster has lost it.
+//! removed, when its TTL ends, or when a node that has caught up lacks it, and the cluster can't have
+//! lost it.
 
 #[cfg(test)]
 mod cases;
@@ -187,9 +187,15 @@ impl View {
     }
 
     /// The topics and keys for which the view keeps a change that the cluster has lacked for some seconds, as
-    /// after a restore from a backup. The cluster's older values aren't passed on.
+    /// after a restore from a backup, or the loss of its data. The cluster's older values aren't passed on.
     pub fn lost_keys(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
         self.state.lost_keys().iter().map(|(topic, key)| (&**topic, &**key))
+    }
+
+    /// The [lost keys](Self::lost_keys) for which the node has no value at all.
+    pub fn lacking_keys(&self) -> impl Iterator<Item = (&str, &str)> {
+        let lacking = self.state.lost_keys().iter().filter(|name| self.state.is_lacking(name));
+        lacking.map(|(topic, key)| (&**topic, &**key))
     }
 
     /// The ids that the present node gives its cluster.

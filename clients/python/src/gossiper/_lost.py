@@ -22,6 +22,9 @@ class LostKeys:
     def __contains__(self, name: Name) -> bool:
         return name in self.names or name in self._suspects
 
+    def __bool__(self) -> bool:
+        return bool(self.names or self._suspects)
+
     @property
     def has_suspects(self) -> bool:
         return bool(self._suspects)
@@ -55,9 +58,9 @@ class LostKeys:
         shown = ", ".join(f"{key!r} of {topic!r}" for topic, key in names[:SHOWN_MAX])
         more = f", and {len(names) - SHOWN_MAX} more" if len(names) > SHOWN_MAX else ""
         return (
-            f"the cluster lacks changes that this client keeps, for {shown}{more}. To keep those "
-            "changes, first copy the view's values or its cache file, and make the changes again, "
-            'as "Restore the whole cluster" in the manual describes. Without that step, '
-            "`gossiperd republish` discards them, because it replaces them with the cluster's "
-            "older values"
+            f"the cluster lacks changes that this client keeps, for {shown}{more}. "
+            "`gossiperd set` or `gossiperd remove` settles each key. To keep those changes, first "
+            "copy the view's values or its cache file, and make the changes again, as "
+            '"Restore the whole cluster" in the manual describes. Without that step, '
+            "`gossiperd republish` discards each change for which the cluster has an older value"
         )

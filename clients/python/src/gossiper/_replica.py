@@ -14,12 +14,12 @@ from ._grace import Grace
 from ._lost import LostKeys
 from ._models import Change
 from ._records import Name, Record, compare, covers, digest_of, is_older, is_renewal, record_of
-from ._status import CATCHING_UP, CAUGHT_UP, ISOLATED, UNKNOWN, Status, are_foreign
+from ._status import CATCHING_UP, CAUGHT_UP, ISOLATED, Status, are_foreign
 
 # All times are in seconds.
 # A node that catches up usually needs less. After that, its values are better than none.
 CATCH_UP_WAIT = 2.0
-# A node of version 0.4 that restarts empty takes up to six seconds to find its peers.
+# A node without seeds that restarts empty takes itself for a cluster, until its peers find it.
 PROBATION = 10.0
 # While the client changes nodes, TTLs wait this long: the next node may have their renewals.
 FAILOVER_WAIT = 2.0
@@ -30,7 +30,7 @@ TOMBSTONES_MAX = 10_000
 # it, and otherwise stays for the retention, by default a week. So a missing tombstone only
 # suggests a loss to a replica that has been current within this time.
 AWAY_MAX = 24 * 3600.0
-# Judging the values that a node lacks takes a scan. The changes of this time share one.
+# Judging the values that a node lacks takes a scan. The removed topics of this time share one.
 RECHECK_STEP = 1.0
 
 
@@ -52,15 +52,16 @@ class Replica:
     - A newer change of a key replaces an older one, whichever node sends it.
     - Only a *trusted* node proves by its silence that a key is gone, and only it can add a key
       that is older than the time when the replica was last current. A trusted node has caught up.
-      One that can't say so, or knows fewer members than the replica, must outlast `PROBATION`.
+      One that knows fewer members than the replica must outlast `PROBATION`.
       Members that the node knows to have left count as known.
-    - If a trusted node keeps an older value, the replica's change is *lost*. The replica keeps the
-      change, but isn't current.
-    - So is a value that a trusted node lacks without a newer tombstone, while the node has an older
-      value in that topic: the removal of the topic would have ended the older value, too.
+    - If a trusted node keeps an older value, the replica's change is *lost*, unless that change
+      only renews the node's value. The replica keeps a lost change, but isn't current.
+    - A value without a TTL that a trusted node lacks is lost, too, unless the node has a tombstone
+      for the key or its topic, or belongs to another cluster.
     - Records that were loaded from a `Memory` are discarded if a node that has caught up belongs
       to another cluster.
-    - The node ends the TTLs of the values that it has. The replica ends the others.
+    - The node ends the TTLs of the values that it has. The replica ends the others. An expired
+      value doesn't return.
     - A *run* of changes that the node marks as `together` takes effect with its last one.
     - A node that has `resumed` leaves out values, and sends their digest. If the values that it
       hasn't mentioned have that digest, they count as sent. Otherwise, the connection is void.
@@ -116,7 +117,7 @@ class Replica:
     def is_idle(self) -> bool:
         """Whether it is current, and needs no ticks."""
         has_timer = min(self._recheck_at, self._next_end) < math.inf or self.lost.has_suspects
-        return self.is_current and self._is_trusted and not (has_timer or self._grace.ends)
+        return self.is_current and not (has_timer or self._grace.ends)
 
     def on_idle_heartbeat(self, now: float) -> None:
         """A shortcut for `handle`."""
@@ -136,8 +137,7 @@ class Replica:
 
     @property
     def is_current(self) -> bool:
-        is_believed = self._is_trusted or self._status.state == UNKNOWN
-        return self.is_live and is_believed and not (self._damaged or self.lost.names)
+        return self.is_live and self._is_trusted and not (self._damaged or self.lost.names)
 
     @property
     def problem(self) -> str:
@@ -163,18 +163,14 @@ class Replica:
                 if event.kind == "connected":
                     self._status, self._former_members = event.data, None
             case "status":
-                self._status = Status.of_event(event.data)
-                self._former_members = event.data.get("former_members", 0)
-                self._node_cluster = frozenset(event.data.get("cluster", ()))
-                if self._witnesses and not self._node_cluster:
-                    self._recheck_at = now
+                self._take_status(event.data, now)
             case _ if self._is_void:
                 pass
             case "resumed":
                 self._resume(int(event.data["digest"], 16))
             case "live":
                 self._has_all = True
-            case "message" | "removed" | "truncated" if self._selects(event.data):
+            case "message" | "removed" | "truncated" if "key" in event.data:
                 self._gather(event, now)
         self._judge(now, must_merge=event.kind == "live")
         if not (self._has_all and self._is_trusted):
@@ -189,7 +185,7 @@ class Replica:
         has_waited = self._has_all or now >= self._live_until + FAILOVER_WAIT
         if event.kind == "tick" and self._is_usable and has_waited:
             self._expire(now)
-        if self.is_current and self._is_trusted and event.kind != "tick":
+        if self.is_current and event.kind != "tick":
             self._current_at, self._is_unmarked = time.time(), False
         if self._has_all and "." in event.id and not self._run:
             self._next_position = event.id
@@ -207,9 +203,16 @@ class Replica:
         updates, self._updates = self._updates, []
         return updates
 
-    def _selects(self, data: dict[str, Any]) -> bool:
-        """Nodes of version 0.4 can't select by prefix."""
-        return "key" in data and data["key"].startswith(self.prefix)
+    def _take_status(self, data: dict[str, Any], now: float) -> None:
+        self._status, self._former_members = Status.of_event(data), data.get("former_members", 0)
+        before, self._node_cluster = self._node_cluster, frozenset(data.get("cluster", ()))
+        if self.lost and self._node_cluster != before:
+            self._recheck_at = now
+        # The node sends `removed` for its own keys, so this only matters for those that it lacks.
+        if (removed := data.get("removed_topic")) and (self.lost or not self.is_current):
+            topic, version = removed["topic"], removed["version"]
+            self._removed_topics[topic] = max(version, self._removed_topics.get(topic, 0))
+            self._recheck_at = min(self._recheck_at, now + RECHECK_STEP)
 
     def _lose(self, now: float) -> None:
         self._status = Status(ISOLATED)
@@ -234,8 +237,8 @@ class Replica:
         self._has_all = self._is_trusted = self._is_usable = self._is_void = False
         self._recheck_at = math.inf
         """When to judge the values that the node lacks."""
-        self._witnesses: set[Name] = set()
-        """The node's oldest value in each topic where the replica keeps values that it lacks."""
+        self._removed_topics: dict[str, int] = {}
+        """The versions of the node's tombstones of topics, until that time."""
         self.has_doubt = False
         """It needs all values and tombstones: it keeps a value that the node lacks, or is void."""
         self._next_end = -math.inf
@@ -250,11 +253,11 @@ class Replica:
         elif self._lagging_since is None:
             self._lagging_since = now
         is_usable = self._lagging_since is None or now >= self._lagging_since + CATCH_UP_WAIT
-        is_trusted = state in (CAUGHT_UP, UNKNOWN)
+        is_trusted = state == CAUGHT_UP
         has_forgotten = members + (self._former_members or 0) < self._members
-        if has_forgotten and state == CAUGHT_UP and self._former_members is None:
+        if has_forgotten and self._former_members is None:
             is_trusted = False
-        self._is_on_probation |= is_trusted and (state == UNKNOWN or has_forgotten)
+        self._is_on_probation |= is_trusted and has_forgotten
         if self._is_on_probation:
             is_trusted &= now >= self._began + PROBATION
         if is_trusted and members:
@@ -317,8 +320,6 @@ class Replica:
         held = self.records.get(name)
         had_ours = held is not None and self._at_node.get(name) is held
         self._at_node[name] = record
-        if name in self._witnesses:
-            self._recheck_at = min(self._recheck_at, now + RECHECK_STEP)
         if self._is_usable or not (record.has_value or (held and held.has_value)):
             self._merge(record, now, had_ours, is_change=self._has_all)
 
@@ -334,35 +335,29 @@ class Replica:
     def _judge_lacking(self, now: float) -> None:
         """Ends each value that a trusted node lacks, unless the cluster has lost it."""
         present = self._at_node.keys() | self._damaged
-        oldest: dict[str, tuple[int, Name]] = {}
-        for name, told in self._at_node.items():
-            if told.has_value and told.change.version is not None:
-                value = told.change.version, name
-                oldest[name[0]] = min(oldest.get(name[0], value), value)
         is_recent = not self._is_unmarked and time.time() <= self._current_at + AWAY_MAX
-        self._witnesses, dropped = set(), []
+        removed_topics, self._removed_topics = self._removed_topics, {}
+        dropped, self.has_doubt = [], False
         for name in sorted(self.records.keys() - present):
             if not (held := self.records.get(name)) or not held.has_value:
                 continue
+            # The versions of two clusters say nothing about each other.
+            version = None if self._is_foreign else removed_topics.get(name[0])
             if now < self._grace.end_of(name):
                 self._next_end = min(self._next_end, held.ends)
-                continue
-            is_lost = (
-                held.ends == math.inf
-                and self._node_cluster
-                and (is_recent or name in self.lost)
-                and name[0] in oldest
-                and oldest[name[0]][0] < (held.change.version or 0)
-            )
-            if is_lost:
+            elif version is not None and (held.change.version or 0) <= version:
+                self._store(Record(Change(*name, None, id=held.change.id, version=version)))
+            elif held.ends < math.inf:
+                self._infer_end(held, expired=held.ends <= _clock.now())
+            elif not self._is_foreign and (is_recent or name in self.lost):
                 self.lost.suspect(name, now)
                 present.add(name)
-                self._witnesses.add(oldest[name[0]][1])
+                self.has_doubt = True
             else:
-                self._infer_end(held, expired=held.ends <= _clock.now())
-                dropped += [name] if held.ends == math.inf else []
+                self._infer_end(held, expired=False)
+                dropped.append(name)
         self.lost.retain(present)
-        self.has_doubt, self._recheck_at = bool(self._witnesses), math.inf
+        self._recheck_at = math.inf
         if dropped:
             log.warning(
                 "dropping %d keys that the cluster lacks, such as %s", len(dropped), dropped[:10]
@@ -377,15 +372,17 @@ class Replica:
             self._discard(told.name)
         held = self.records.get(told.name)
         order = None if held is None else compare(told.change, held.change)
-        if held and not self.renewals and (order or 0) < 0 and is_renewal(told, held):
-            # The node won't send the later renewals. The newer version still refuses older changes.
+        if held and (order or 0) < 0 and is_renewal(told, held):
+            # The later renewals may never come: the stream skips them, or a power failure has
+            # undone them. The newer version still refuses older changes.
             told, order = held._replace(ends=max(held.ends, told.ends)), 0
             self._at_node[told.name] = told
         is_lacking = bool(held and held.has_value and (order or 0) < 0)
         if self._is_trusted and not told.has_value and not is_lacking:
             self.lost.clear(told.name)
         if told.has_value:
-            if self._accepts(told, held, order, had_ours, is_change):
+            is_spent = _is_spent(told, held, order, is_change, now)
+            if not is_spent and self._accepts(told, held, order, had_ours, is_change):
                 self._store(told)
                 return
             # A node that lacks the removal of a topic has the value whose id the tombstone has.
@@ -403,15 +400,12 @@ class Replica:
             del self._at_node[told.name]
         elif covers(told.change, held.change):
             self._store(Record(replace(told.change, id=held.change.id)))
-        elif self._is_trusted and is_lacking:
-            # An older removal only shows that the node lacks the value.
+        elif self._is_trusted and is_lacking and not (had_ours and told.change.expired):
+            # Unless the node had an earlier renewal of the value, an older removal only shows that
+            # the node lacks the value.
             del self._at_node[told.name]
             self._recheck_at = now
-        elif (
-            (had_ours and not is_older(told.change, held.change))
-            or self._is_trusted
-            or self._status.state == UNKNOWN
-        ):
+        elif (had_ours and not is_older(told.change, held.change)) or self._is_trusted:
             self._infer_end(held, told.change.expired)
         if held and self.records.get(told.name) is held:
             self._next_end = min(self._next_end, held.ends)
@@ -487,3 +481,18 @@ class Replica:
         self._tombstones[name] = None
         if len(self._tombstones) > TOMBSTONES_MAX:
             del self.records[self._tombstones.popitem(last=False)[0]]
+
+
+def _is_spent(
+    told: Record, held: Record | None, order: int | None, is_change: bool, now: float
+) -> bool:
+    """Whether a value must not add its key to the replica, because its TTL is over.
+
+    A node reports an expiry up to a second late, and its clock may lag behind the client's. So a
+    value that has lapsed here only returns if the node has a later renewal, or gives the value
+    clearly more time.
+    """
+    if held.has_value if held else is_change:
+        return False
+    is_known = held is not None and held.has_lapsed and (order or 0) <= 0
+    return told.ends <= now + (FAILOVER_WAIT if is_known else 0)

@@ -36,6 +36,8 @@ pub(crate) struct Source {
     pub(crate) is_foreign: bool,
     /// The keys for which the view has a later change than the cluster.
     pub(crate) lost: BTreeSet<String>,
+    /// Those among them for which the cluster has no value at all.
+    pub(crate) lacking: BTreeSet<String>,
     /// The value of the key that overrides the gate.
     pub(crate) release: Option<Vec<u8>>,
     /// The version of that value.
@@ -183,16 +185,17 @@ impl Topic {
              whole cluster\" in the manual describes. Without that step, `gossiperd republish {topic}` \
              discards the change, because it replaces the files with the cluster's older values"
         );
+        let stays = |key: &str| {
+            format!(
+                "{key} stays: the node has neither its value nor a later change. To keep the value, set \
+                 the key from this file. Removing the key deletes the file, which may be the last copy"
+            )
+        };
         let mut lost = BTreeMap::new();
         for (key, record) in self.open.iter().filter_map(|key| folder.records().get_key_value(key))
         {
             if record.content().is_some() && !self.changes.contains_key(key) {
-                let error = format!(
-                    "{key} stays: the node has neither its value nor a later change. To keep the \
-                     value, set the key from this file. Removing the key deletes the file, which may \
-                     be the last copy"
-                );
-                lost.insert(key.clone(), (record.stamp.clone(), error));
+                lost.insert(key.clone(), (record.stamp.clone(), stays(key)));
             }
         }
         for (key, stamp) in &self.outdated {
@@ -206,7 +209,9 @@ impl Topic {
         // The view has waited for these itself.
         for key in &self.source.lost {
             if let Some(change) = self.changes.get(key) {
-                lost.insert(key.clone(), (change.stamp.clone(), undone.clone()));
+                let is_lacking = self.source.lacking.contains(key);
+                let error = if is_lacking { stays(key) } else { undone.clone() };
+                lost.insert(key.clone(), (change.stamp.clone(), error));
             }
         }
         lost

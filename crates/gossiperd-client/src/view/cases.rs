@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use gossiperd_api::MessageId;
+use gossiperd_api::event::RemovedTopic;
 use serde_json::{Value, from_value, json};
 
 use super::tests::{Bench, TIME_MS};
@@ -19,7 +20,6 @@ use crate::remote::NodeState;
 pub(super) struct Consumer {
     pub(super) bench: Bench,
     pub(super) values: BTreeMap<String, String>,
-    is_node_old: bool,
 }
 
 fn option<'a>(words: &[&'a str], name: &str) -> Option<&'a str> {
@@ -31,13 +31,12 @@ fn number(word: &str) -> u64 {
 }
 
 fn claim(words: &[&str]) -> Claim {
-    let (up, members) = words.iter().find_map(|it| it.split_once('/')).unwrap_or(("3", "3"));
+    let (_, members) = words.iter().find_map(|it| it.split_once('/')).unwrap_or(("3", "3"));
     let cluster = option(words, "of").map(|ids| Vec::from_iter(ids.split(',')));
     let state = match words[0] {
-        "isolated" => Some(NodeState::Isolated),
-        "catching_up" => Some(NodeState::CatchingUp),
-        "unknown" if up == "1" && members != "1" => None,
-        _ => Some(NodeState::CaughtUp),
+        "isolated" => NodeState::Isolated,
+        "catching_up" => NodeState::CatchingUp,
+        _ => NodeState::CaughtUp,
     };
     let cluster = cluster.into_iter().flatten().map(String::from).collect();
     let former_members = option(words, "former").map_or(0, number);
@@ -45,7 +44,7 @@ fn claim(words: &[&str]) -> Claim {
 }
 
 impl Consumer {
-    fn data(&self, words: &[&str]) -> Value {
+    fn data(words: &[&str]) -> Value {
         let mut data = json!({ "topic": "t", "publisher": "a", "key": words[0] });
         let Some(&version) = words.get(1) else { return data };
         data["id"] = format!("{}-1-{version}", option(words, "by").unwrap_or("1")).into();
@@ -53,15 +52,18 @@ impl Consumer {
         data["time_ms"] = (TIME_MS - option(words, "age").map_or(0, number) * 1000).into();
         data["expires_in_ms"] = option(words, "ttl").map(|ttl| number(ttl) * 1000).into();
         data["lifetime_ms"] = data["expires_in_ms"].clone();
-        data["version"] = (!self.is_node_old).then(|| number(version)).into();
+        if let Some(left) = option(words, "left") {
+            data["expires_in_ms"] = (number(left) * 1000).into();
+        }
+        data["version"] = option(words, "version").is_none().then(|| number(version)).into();
         data
     }
 
-    fn input(&mut self, kind: &str, words: &[&str]) -> Input {
+    fn input(kind: &str, words: &[&str]) -> Input {
         match kind {
-            "connect" | "status" => {
-                self.is_node_old = words[0] == "unknown";
-                Input::Status(claim(words))
+            "connect" | "status" => Input::Status(claim(words)),
+            "removed_topic" => {
+                Input::RemovedTopic(RemovedTopic { topic: "t".into(), version: number(words[0]) })
             }
             "resumed" => {
                 let part = |it: &&str| {
@@ -74,9 +76,9 @@ impl Consumer {
             "lost" => Input::Reset,
             "restarted" => Input::Restarted,
             "damaged" => Input::Damaged { topic: "t".into(), key: words[0].into() },
-            "set" => Input::Value(Entry::parse(from_value(self.data(words)).unwrap()).unwrap()),
+            "set" => Input::Value(Entry::parse(from_value(Self::data(words)).unwrap()).unwrap()),
             "removed" | "expired" | "dropped" => {
-                let mut data = self.data(words);
+                let mut data = Self::data(words);
                 data["reason"] = kind.into();
                 if kind == "dropped" {
                     data["id"].take();
@@ -120,7 +122,7 @@ impl Consumer {
             }
             "wait" => self.bench.wait(number(words[0])),
             _ => {
-                let input = self.input(kind, words);
+                let input = Self::input(kind, words);
                 let is_together = step.ends_with(" +");
                 self.bench.handle(if is_together { Input::Together(input.into()) } else { input });
             }
@@ -146,7 +148,7 @@ fn the_shared_cases_hold() {
 }
 
 #[test]
-fn a_kept_key_costs_a_scan_only_when_the_oldest_value_changes() {
+fn a_kept_key_costs_a_scan_only_when_its_topic_is_removed() {
     let mut consumer = Consumer::default();
     // Each scan that keeps a key raises the doubt.
     let mut scans = |steps: &str| {
@@ -161,5 +163,5 @@ fn a_kept_key_costs_a_scan_only_when_the_oldest_value_changes() {
     for version in 6..60 {
         assert_eq!(scans(&format!("set c {version}; status caught_up of=prod; wait 2")), 0);
     }
-    assert_eq!(scans("set a 60; wait 2; wait 2; lost_keys new"), 1);
+    assert_eq!(scans("removed_topic 3; removed_topic 4; wait 2; wait 2; lost_keys new"), 1);
 }

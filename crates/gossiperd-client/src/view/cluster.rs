@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// The ids by which a node names its cluster: one for each secret that the cluster has used.
 ///
-/// The list is empty if the cluster is unknown: the node has never had a message, or runs version 0.4.1 or
-/// earlier.
+/// The list is empty if the cluster is unknown: the node has never had a message, or version 0.4.1 or
+/// earlier has stored the list.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterIds(BTreeSet<String>);

@@ -15,7 +15,6 @@ pub struct Entry {
     pub key: String,
     pub value: Vec<u8>,
     pub id: MessageId,
-    /// Version 0.4 doesn't say.
     pub version: Option<u64>,
     /// The event's data, with all its fields.
     pub message: Box<Message>,
@@ -33,7 +32,7 @@ impl Entry {
         })
     }
 
-    /// How long the value had left when the node sent it. Version 0.4 only gives an upper bound.
+    /// How long the value had left when the node sent it. For a value that was just replaced, this is an upper bound.
     pub fn time_left(&self) -> Option<Duration> {
         let left = self.message.expires_in_ms.or(self.message.lifetime_ms);
         left.map(Duration::from_millis)
@@ -73,6 +72,17 @@ impl Removal {
             reason: Some(EndReason::Expired),
             id: Some(entry.id.to_string()),
             version: entry.version,
+            ..Removed::default()
+        })
+    }
+
+    /// The key went with its topic, whose tombstone has this version.
+    pub(super) fn with_topic((topic, key): &Name, version: u64) -> Self {
+        Self::parse(Removed {
+            topic: topic.clone(),
+            key: key.clone(),
+            reason: Some(EndReason::Removed),
+            version: Some(version),
             ..Removed::default()
         })
     }

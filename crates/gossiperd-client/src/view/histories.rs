@@ -84,6 +84,8 @@ struct Node {
     keys: BTreeMap<char, Key>,
     /// The versions of all its changes.
     known: BTreeSet<u64>,
+    /// The version of the topic's tombstone.
+    removed: Option<u64>,
     now: u64,
 }
 
@@ -95,7 +97,10 @@ impl Node {
             Change::Set(name) => (name, None),
             Change::Hold(name, ttl) => (name, Some(time + ttl)),
             Change::Remove(name) => (name, Some(0)),
-            Change::RemoveTopic => return self.keys.clear(),
+            Change::RemoveTopic => {
+                self.removed = Some(version);
+                return self.keys.clear();
+            }
         };
         self.keys.insert(name, Key { version, ends });
     }
@@ -113,6 +118,8 @@ impl Node {
     fn connect(&self, view: &mut Consumer, seen: Option<&BTreeSet<u64>>) {
         let mut steps =
             vec!["lost".into(), format!("connect {} of=c", self.state), "restarted".into()];
+        let removed = self.removed.filter(|_| seen.is_none());
+        steps.extend(removed.map(|version| format!("removed_topic {version}")));
         let mut resumed = "resumed".to_owned();
         for (&name, key) in &self.keys {
             if !seen.is_some_and(|seen| seen.contains(&key.version)) {
@@ -155,7 +162,7 @@ proptest! {
             log.truncate(log.len().saturating_sub(visit.restored));
             log.extend(visit.changes.iter().map(|&it| (versions.next().unwrap(), now, it)));
             let is_missed = |at: usize| log.len() - at <= 8 && (visit.missed >> (log.len() - at - 1)) & 1 == 1;
-            let mut node = Node { state: visit.state, keys: BTreeMap::new(), known: BTreeSet::new(), now };
+            let mut node = Node { state: visit.state, keys: BTreeMap::new(), known: BTreeSet::new(), removed: None, now };
             (0..log.len()).filter(|&at| !is_missed(at)).for_each(|at| node.apply(log[at]));
             know_the_same &= !last.as_ref().is_some_and(|last| node.reveals_a_tombstone(last));
 

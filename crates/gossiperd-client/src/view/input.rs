@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use gossiperd_api::event::RemovedTopic;
+
 use super::entry::{Entry, Removal};
 use super::record::Name;
 use super::trust::Claim;
@@ -14,6 +16,7 @@ pub(super) enum Input {
     Status(Claim),
     Value(Entry),
     Removed(Removal),
+    RemovedTopic(RemovedTopic),
     Damaged {
         topic: String,
         key: String,

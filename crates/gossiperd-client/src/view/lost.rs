@@ -27,6 +27,11 @@ impl LostKeys {
         &self.lost
     }
 
+    /// Whether no key is lost, or a suspect.
+    pub(super) fn is_empty(&self) -> bool {
+        self.lost.is_empty() && self.suspects.is_empty()
+    }
+
     /// Whether the key is lost, or a suspect.
     pub(super) fn has(&self, name: &Name) -> bool {
         self.lost.contains(name) || self.suspects.contains_key(name)

@@ -58,6 +58,11 @@ impl Record {
         matches!(self.content, Content::InferredEnd)
     }
 
+    /// Whether its value has ended without a removal, so that a renewal may have kept it.
+    pub(super) fn has_lapsed(&self) -> bool {
+        self.is_inferred() || matches!(&self.content, Content::Removal(it) if it.is_expiry())
+    }
+
     pub(super) fn entry(&self) -> Option<&Arc<Entry>> {
         if let Content::Value(entry) = &self.content { Some(entry) } else { None }
     }

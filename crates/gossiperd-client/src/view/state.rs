@@ -6,10 +6,11 @@
 //! - A newer change of a key replaces an older one, whichever node sends it.
 //! - Only a [trusted](Trust) node proves by its silence that a key is gone, and only such a node can add a key
 //!   that is older than the time when the view was last current.
-//! - If a trusted node keeps an older value than the view, the view's change is [lost](LostKeys).
-//! - So is a value that a trusted node lacks without a newer tombstone, while the node has an older value in
-//!   that topic: the removal of the topic would have ended the older value, too.
-//! - The node ends the TTLs of the values that it has. The view ends the others.
+//! - If a trusted node keeps an older value than the view, the view's change is [lost](LostKeys), unless that
+//!   change only renews the node's value.
+//! - So is a value without a TTL that a trusted node lacks, unless the node has a tombstone for the key or its
+//!   topic, or belongs to another cluster.
+//! - The node ends the TTLs of the values that it has. The view ends the others. An expired value doesn't return.
 //! - Without renewals, keys with a TTL get some [`Grace`] when the view loses a current node.
 
 mod expiry;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
+use self::expiry::is_spent;
 use self::grace::Grace;
 use super::entry::{Entry, Removal};
 use super::input::{Input, Run};
@@ -44,8 +46,8 @@ struct Pass {
     damaged: BTreeSet<Name>,
     /// The keys that it has called expired before `live`, while it wasn't trusted.
     doubted: BTreeSet<Name>,
-    /// Its oldest value in each topic where the view keeps values that it lacks.
-    witnesses: BTreeSet<Name>,
+    /// The versions of its tombstones of topics, until the view has judged the values that the node lacks.
+    removed_topics: BTreeMap<String, u64>,
     run: Run,
     /// It has left out other values than the view has, so the pass is of no further use.
     is_void: bool,
@@ -59,6 +61,8 @@ pub(super) struct State {
     pass: Pass,
     trust: Trust,
     lost: LostKeys,
+    /// The cluster that the records are from, if a node has named it.
+    home: ClusterIds,
     /// When to judge the values that the node lacks, if there are any.
     recheck_at: Option<Instant>,
     /// See [`Self::take_doubt`].
@@ -101,6 +105,10 @@ impl State {
 
     pub(super) fn lost_keys(&self) -> &BTreeSet<Name> {
         self.lost.names()
+    }
+
+    pub(super) fn is_lacking(&self, name: &Name) -> bool {
+        self.pass.has_all && !self.pass.records.contains_key(name)
     }
 
     pub(super) fn cluster(&self) -> &ClusterIds {
@@ -148,6 +156,7 @@ impl State {
             self.lost.declare_due(now);
         }
         let is_current = self.is_current();
+        self.note_home();
         if is_current || was_current {
             self.current_at_ms = time_ms;
         }
@@ -185,12 +194,13 @@ impl State {
                 {
                     self.updates.push_back(Update::Cluster);
                 }
-                if !self.pass.witnesses.is_empty() && self.cluster().is_empty() {
+                if old.cluster != *self.cluster() && !self.lost.is_empty() {
                     self.recheck_at = Some(now);
                 }
             }
             _ if self.pass.is_void => {}
             Input::Resumed(digest) => self.resume(digest),
+            Input::RemovedTopic(removed) => self.note_removed_topic(removed, now),
             Input::Live => {
                 self.pass.has_all = true;
                 return true;
@@ -220,7 +230,6 @@ impl State {
         let held = self.records.get(&name).cloned();
         let has_value = held.as_ref().is_some_and(|it| it.has_value());
         self.pass.damaged.remove(&name);
-        self.recheck_if_witness(&name, now);
         let told = match change {
             Input::Value(entry) => Record::of_value(entry, now),
             Input::Removed(removal) => {
@@ -272,7 +281,9 @@ impl State {
         let (told, held) = (self.level_renewal(name, told), self.records.get(name).cloned());
         if let Content::Removal(removal) = &told.content {
             self.merge_removal(name, &told, removal, had_ours, now);
-        } else if self.accepts(&told, held.as_deref(), had_ours, is_change) {
+        } else if self.accepts(&told, held.as_deref(), had_ours, is_change)
+            && !is_spent(&told, held.as_deref(), is_change, now)
+        {
             self.store(name, told);
         } else if self.trust.is_trusted {
             // A node that lacks the removal of a topic has the value whose id the tombstone has taken.
@@ -309,7 +320,14 @@ impl State {
         }
         let order = held.as_ref().and_then(|held| told.compare(held));
         if self.trust.is_trusted {
-            if value.is_some() && told.version.is_some() && order == Some(Ordering::Less) {
+            if let Some((value, entry)) = value.and_then(|it| Some((it, it.entry()?)))
+                && told.version.is_some()
+                && order == Some(Ordering::Less)
+            {
+                if had_ours && removal.is_expiry() {
+                    // The node had an earlier renewal of this value.
+                    return self.infer_end(name, value, Removal::expiry(entry));
+                }
                 // An older removal only shows that the node lacks the value.
                 self.pass.records.remove(name);
                 self.recheck_at = Some(now);
@@ -327,12 +345,8 @@ impl State {
         let is_older =
             told.version.is_some() && value.version.is_some() && told.version < value.version;
         if told.covers(value) {
-            let record = Record { id: value.id, ..Record::of_removal(removal.clone()) };
-            self.store(name, Arc::new(record));
-        } else if (had_ours && !is_older)
-            || self.trust.is_trusted
-            || self.trust.claim.state.is_none()
-        {
+            self.end_with_topic(name, value, removal.clone());
+        } else if (had_ours && !is_older) || self.trust.is_trusted {
             // An older removal only shows that the node lacks the value.
             let has_versions = told.version.is_some() && value.version.is_some();
             let removal = if has_versions { Removal::inferred(name) } else { removal.clone() };
@@ -358,7 +372,7 @@ impl State {
             // A node that lags may still have a key that was removed long ago.
             let is_recent =
                 told.time_ms >= Some(self.current_at_ms.saturating_sub(CLOCK_TOLERANCE_MS));
-            let is_own_write = is_change && self.trust.claim.state == Some(NodeState::Isolated);
+            let is_own_write = is_change && self.trust.claim.state == NodeState::Isolated;
             if !is_recent && !is_own_write {
                 return false;
             }
@@ -374,6 +388,11 @@ impl State {
     fn is_at_node(&self, name: &Name) -> bool {
         let both = self.records.get(name).zip(self.pass.records.get(name));
         both.is_some_and(|(held, told)| Arc::ptr_eq(held, told))
+    }
+
+    /// The tombstone takes the id of the value, because the removal of a topic has none.
+    fn end_with_topic(&mut self, name: &Name, held: &Record, removal: Removal) {
+        self.store(name, Arc::new(Record { id: held.id, ..Record::of_removal(removal) }));
     }
 
     fn infer_end(&mut self, name: &Name, held: &Record, removal: Removal) {

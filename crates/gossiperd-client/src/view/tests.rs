@@ -1,5 +1,6 @@
 //! The updates that a consumer gets. `cases.rs` checks the values that they add up to.
 
+use gossiperd_api::event::RemovedTopic;
 use serde_json::{from_value, json};
 
 use super::trust::Claim;
@@ -13,11 +14,12 @@ pub(super) const TIME_MS: u64 = 1_800_000_000_000;
 pub(super) struct Bench {
     pub(super) state: State,
     now: Instant,
+    time_ms: u64,
 }
 
 impl Default for Bench {
     fn default() -> Self {
-        Self { state: State::default(), now: Instant::now() }
+        Self { state: State::default(), now: Instant::now(), time_ms: TIME_MS }
     }
 }
 
@@ -31,7 +33,7 @@ impl Bench {
     }
 
     pub(super) fn handle(&mut self, input: Input) {
-        self.state.handle(input, self.now, TIME_MS);
+        self.state.handle(input, self.now, self.time_ms);
     }
 
     /// The state only gets the ticks that it asks for.
@@ -74,7 +76,7 @@ impl Bench {
 
 fn status(is_caught_up: bool) -> Input {
     let state = if is_caught_up { NodeState::CaughtUp } else { NodeState::Isolated };
-    Input::Status(Claim { state: Some(state), members: 3, ..Claim::default() })
+    Input::Status(Claim { state, members: 3, ..Claim::default() })
 }
 
 fn value_with(payload: &str, number: u64, more: serde_json::Value) -> Input {
@@ -96,6 +98,10 @@ fn removed(reason: &str, version: u64) -> Input {
     Input::Removed(Removal::parse(from_value(json).unwrap()))
 }
 
+fn removed_topic(version: u64) -> Input {
+    Input::RemovedTopic(RemovedTopic { topic: "t".into(), version })
+}
+
 const NOTHING: [&str; 0] = [];
 
 #[test]
@@ -111,16 +117,36 @@ fn a_key_never_goes_back_at_a_node_that_lags() {
 }
 
 #[test]
-fn a_key_only_vanishes_from_a_node_that_has_caught_up() {
+fn a_key_that_a_node_lacks_stays_until_a_tombstone_covers_it() {
     let mut bench = Bench::new();
     assert_eq!(bench.move_to(false, vec![]), NOTHING);
     assert_eq!(bench.feed([value("on", 5), status(true)]), ["current"]);
-    assert_eq!(bench.move_to(false, vec![]), NOTHING);
-    assert_eq!(bench.feed([status(true)]), ["k lacking", "current"]);
-    // Its only holder was offline, and is back.
-    assert_eq!(bench.feed([value("on", 5)]), ["k=on"]);
-    // An agent keeps its file for a removal that is older than the file.
-    assert_eq!(bench.move_to(true, vec![removed("removed", 4)]), ["k lacking"]);
+    assert_eq!(bench.move_to(true, vec![removed("removed", 4), removed_topic(4)]), NOTHING);
+    bench.wait(3);
+    assert_eq!(bench.feed([removed_topic(5)]), ["lost", "stale"]);
+    bench.wait(1);
+    // An agent deletes its file only for a removal that isn't inferred.
+    assert_eq!(bench.feed([]), ["k removed", "lost", "current"]);
+}
+
+#[test]
+fn a_view_that_was_away_for_over_a_day_drops_what_a_caught_up_node_lacks() {
+    for (hours, updates) in [(24, &[][..]), (25, &["k lacking"])] {
+        let mut bench = Bench::new();
+        bench.handle(Input::Reset);
+        bench.time_ms += hours * 3_600_000;
+        assert_eq!(bench.move_to(true, vec![]), updates);
+    }
+}
+
+#[test]
+fn the_expiry_of_an_earlier_renewal_is_no_inferred_removal() {
+    let mut bench = Bench::new();
+    let held =
+        |version| value_with("on", version, json!({ "version": version, "lifetime_ms": 9_000 }));
+    bench.feed([held(7)]);
+    assert_eq!(bench.move_to(true, vec![held(6)]), NOTHING);
+    assert_eq!(bench.feed([removed("expired", 6)]), ["k removed"]);
 }
 
 #[test]
@@ -154,7 +180,7 @@ fn a_ttl_ends_without_a_node_but_not_because_an_isolated_one_says_so() {
 }
 
 #[test]
-fn old_nodes_without_versions_are_ordered_by_time_until_they_have_caught_up() {
+fn changes_without_versions_are_ordered_by_time_until_the_node_has_caught_up() {
     let mut bench = Bench::new();
     let old = |payload, time| value_with(payload, time, json!({ "id": format!("{time}-b-1") }));
     let gone =

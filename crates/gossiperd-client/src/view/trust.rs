@@ -17,8 +17,7 @@ const PROBATION: Duration = Duration::from_secs(10);
 
 /// The state that a node reports about itself.
 pub(super) struct Claim {
-    /// `None` for a node of version 0.4, until it has answered that it has caught up.
-    pub(super) state: Option<NodeState>,
+    pub(super) state: NodeState,
     pub(super) members: u64,
     pub(super) former_members: u64,
     pub(super) has_been_current: bool,
@@ -29,7 +28,7 @@ impl Default for Claim {
     /// Stands for a node that hasn't spoken yet.
     fn default() -> Self {
         Self {
-            state: Some(NodeState::Isolated),
+            state: NodeState::Isolated,
             members: 0,
             former_members: 0,
             has_been_current: false,
@@ -66,7 +65,7 @@ impl Trust {
     }
 
     pub(super) fn claims_caught_up(&self) -> bool {
-        self.claim.state == Some(NodeState::CaughtUp)
+        self.claim.state == NodeState::CaughtUp
     }
 
     /// Returns whether the node is believed further than before.
@@ -76,7 +75,7 @@ impl Trust {
         if members > 0 {
             self.began.get_or_insert(now);
         }
-        let is_lagging = self.claim.state == Some(NodeState::CatchingUp);
+        let is_lagging = self.claim.state == NodeState::CatchingUp;
         self.lagging_since = is_lagging.then(|| self.lagging_since.unwrap_or(now));
         self.is_on_probation |=
             is_caught_up && members.saturating_add(self.claim.former_members) < self.members;

@@ -99,9 +99,10 @@ fn warn_of_lost_keys(view: &View) {
     if view.lost_keys().len() > 0 {
         note(&format!(
             "the cluster has lost changes that were printed here, for {}. \
-             To keep those changes, first make them again, as \"Restore the whole cluster\" in the manual \
-             describes. Without that step, `gossiperd republish` discards them, because it replaces them \
-             with the cluster's older values in all views and agents",
+             `gossiperd set` or `gossiperd remove` settles each key. To keep those changes, first make them \
+             again, as \"Restore the whole cluster\" in the manual describes. Without that step, \
+             `gossiperd republish` discards each change for which the cluster has an older value, in all \
+             views and agents",
             some_of(view.lost_keys().map(name))
         ));
     }

@@ -1,5 +1,6 @@
 //! Ends the TTLs whose end no node will report.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,24 @@ use super::{Content, Name, Record, Removal, State};
 const FAILOVER_WAIT: Duration = Duration::from_secs(2);
 /// The view looks for ended TTLs at most this often, because that takes a scan.
 const EXPIRY_STEP: Duration = Duration::from_millis(250);
+
+/// Whether a value must not add its key to the view, because its TTL is over. A node reports an expiry up to a
+/// second late, and its clock may lag behind the view's. So a value that has lapsed in the view only returns if the node
+/// has a later renewal, or gives the value clearly more time.
+pub(super) fn is_spent(
+    told: &Record,
+    held: Option<&Record>,
+    is_change: bool,
+    now: Instant,
+) -> bool {
+    if held.map_or(is_change, Record::has_value) {
+        return false;
+    }
+    let is_known = held
+        .is_some_and(|held| held.has_lapsed() && told.compare(held).is_none_or(Ordering::is_le));
+    let margin = if is_known { FAILOVER_WAIT } else { Duration::ZERO };
+    told.ends.is_some_and(|ends| ends <= now + margin)
+}
 
 impl State {
     /// When [`Self::expire`] is due.

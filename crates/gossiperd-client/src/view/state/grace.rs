@@ -58,10 +58,12 @@ impl State {
         self.grace.ends.append(&mut ends);
     }
 
-    /// If the node has an earlier renewal of the view's value, both count as the same, because the node won't send the
-    /// later renewals. Returns the node's record, which then has the view's version, and so still refuses older changes.
+    /// If the node has an earlier renewal of the view's value, both count as the same, because the later renewals may
+    /// never come: the stream skips them, or a power failure has undone them.
+    ///
+    /// Returns the node's record, which then has the view's version, and so still refuses older changes.
     pub(super) fn level_renewal(&mut self, name: &Name, told: Arc<Record>) -> Arc<Record> {
-        let held = self.records.get(name).filter(|_| self.skips_renewals && told.ttl().is_some());
+        let held = self.records.get(name).filter(|_| told.ttl().is_some());
         let Some((held, entry)) = held.and_then(|held| Some((held, held.entry()?))) else {
             return told;
         };
@@ -78,8 +80,6 @@ impl State {
 
     /// Whether a value brings back an expired key in any order, because no later renewal would correct a refusal.
     pub(super) fn revives(&self, told: &Record, held: &Record) -> bool {
-        let has_lapsed =
-            held.is_inferred() || matches!(&held.content, Content::Removal(it) if it.is_expiry());
-        self.skips_renewals && self.trust.is_trusted && has_lapsed && told.ttl().is_some()
+        self.skips_renewals && self.trust.is_trusted && held.has_lapsed() && told.ttl().is_some()
     }
 }

@@ -87,7 +87,7 @@ fn a_watcher_follows_a_restored_cluster_only_after_republish() {
 }
 
 #[test]
-fn a_watcher_keeps_a_key_that_was_first_set_after_the_backup_until_republish() {
+fn a_watcher_keeps_a_key_that_was_first_set_after_the_backup_until_it_is_removed() {
     let mut shell = Shell::new();
     shell.ok("set t old v");
     let (data, backup) = (shell.cluster.path("a"), shell.cluster.path("backup"));
@@ -111,7 +111,11 @@ fn a_watcher_keeps_a_key_that_was_first_set_after_the_backup_until_republish() {
         read_until(event);
     }
     shell.ok("republish t");
-    assert_eq!(read_until("removed")["key"], "switch");
+    shell.ok("set t marker v");
+    while read_until("message")["key"] != "marker" {}
+    shell.ok("remove t switch");
+    let removal = read_until("removed");
+    assert!(removal["key"] == "switch" && removal["id"].is_string(), "{removal}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::{mem, thread};
 
 use crate::skip;
-use crate::support::{Cluster, GOSSIPERD, Node, Process, start, wait_until};
+use crate::support::{Cluster, GOSSIPERD, Node, Process, free_address, start, stdout, wait_until};
 use crate::upgrade::{LATEST, daemon_of};
 
 /// Forwards connections to a node, and records what the node sends.
@@ -58,7 +58,16 @@ impl Relay {
 
     /// Cuts all connections, and forgets what they have carried.
     fn switch_to(&self, node: &Node) {
-        let next = Shared { node: node.api.0.clone(), ..Shared::default() };
+        self.forward_to(&node.api.0);
+    }
+
+    /// Cuts all connections, and drops the later ones.
+    fn cut(&self) {
+        self.forward_to("");
+    }
+
+    fn forward_to(&self, address: &str) {
+        let next = Shared { node: address.into(), ..Shared::default() };
         let mut shared = self.shared.lock().unwrap();
         mem::replace(&mut *shared, next)
             .clients
@@ -136,10 +145,125 @@ fn watch_resumes_at_released_nodes() {
     assert_eq!(watch_without_renewals(&daemon_of(LATEST)), [1, 0]);
 }
 
+/// `gossiperd watch t --changes --status`. It reaches its node through a relay.
+struct Watcher {
+    relay: Relay,
+    lines: Box<dyn Iterator<Item = String>>,
+    _process: Process,
+}
+
+impl Watcher {
+    fn start(program: &str, node: &Node, log: &str) -> Self {
+        let (relay, mut command) = (Relay::new(node), Command::new(program));
+        command.args(["watch", "t", "--changes", "--status", "--url", &relay.url]);
+        command.stdout(Stdio::piped()).stderr(File::create(log).unwrap());
+        let mut process = Process(command.spawn().unwrap());
+        let lines = BufReader::new(process.0.stdout.take().unwrap()).lines();
+        Self { relay, lines: Box::new(lines.map(Result::unwrap)), _process: process }
+    }
+
+    /// The next line that reports a key.
+    fn change(&mut self) -> String {
+        self.lines.find(|line| line.starts_with("t ")).unwrap()
+    }
+
+    fn wait_until_current(&mut self) {
+        assert_eq!(
+            self.lines.find(|it| it == "current" || it.starts_with("t ")).unwrap(),
+            "current"
+        );
+    }
+}
+
+fn has_reported_a_loss(log: &str) -> bool {
+    fs::read_to_string(log).unwrap().contains("`gossiperd set` or `gossiperd remove` settles")
+}
+
 #[test]
-#[ignore = "needs version 0.5.0; .ci/older-releases builds it"]
-fn watch_gets_everything_from_nodes_of_an_older_release() {
-    assert!(watch_without_renewals(&daemon_of("0.5.0")).iter().all(|&count| count > 0));
+fn watch_keeps_the_keys_of_a_node_that_has_lost_its_data_until_each_is_settled() {
+    let cluster = Cluster::new();
+    let (mut node, log) = (cluster.node("a", &[]), cluster.path("watch.log"));
+    for key in ["kept", "unwanted"] {
+        node.api.expect(200, &format!("PUT /v1/topics/t/keys/{key}"), "1");
+    }
+    let mut watcher = Watcher::start(GOSSIPERD, &node, &log);
+    assert_eq!([watcher.change(), watcher.change()], ["t kept=1", "t unwanted=1"]);
+    watcher.wait_until_current();
+    node.kill();
+    fs::remove_dir_all(&node.data).unwrap();
+    node.start();
+    wait_until("it has noticed the loss", || has_reported_a_loss(&log));
+    stdout(&["set", "t", "kept", "2", "--url", &node.api.url()], "");
+    stdout(&["remove", "t", "unwanted", "--url", &node.api.url()], "");
+    assert_eq!([watcher.change(), watcher.change()], ["t kept=2", "t unwanted removed"]);
+    watcher.wait_until_current();
+}
+
+/// Removes the topic while a watcher that has the key `k` can't reach the node.
+fn miss_the_removal_of_a_topic(cluster: &Cluster, node: &Node, program: &str) -> Watcher {
+    node.api.expect(200, "PUT /v1/topics/t/keys/k", "1");
+    let mut watcher = Watcher::start(program, node, &cluster.path("watch.log"));
+    assert_eq!(watcher.change(), "t k=1");
+    watcher.wait_until_current();
+    watcher.relay.cut();
+    node.api.expect(200, "DELETE /v1/topics/t", "");
+    watcher.relay.switch_to(node);
+    watcher
+}
+
+#[test]
+fn watch_drops_the_keys_of_a_topic_that_was_removed_while_it_was_away() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let mut watcher = miss_the_removal_of_a_topic(&cluster, &node, GOSSIPERD);
+    assert_eq!(watcher.change(), "t k removed");
+    watcher.wait_until_current();
+    assert!(watcher.relay.count(r#""removed_topic":{"topic":"t""#) > 0);
+}
+
+#[test]
+#[ignore = "needs the latest release; .ci/run builds it"]
+fn a_released_watch_skips_the_tombstone_of_a_topic() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let mut watcher = miss_the_removal_of_a_topic(&cluster, &node, &daemon_of(LATEST));
+    assert_eq!(watcher.change(), "t k removed");
+    node.api.expect(200, "PUT /v1/topics/t/keys/k", "2");
+    assert_eq!(watcher.change(), "t k=2");
+    node.api.expect(200, "DELETE /v1/topics/t", "");
+    assert_eq!(watcher.change(), "t k removed");
+}
+
+#[test]
+#[ignore = "needs version 0.13.0; .ci/run builds it"]
+fn watch_keeps_the_keys_of_a_removed_topic_until_its_released_node_is_upgraded() {
+    let cluster = Cluster::new();
+    let mut node = cluster.node_of(&daemon_of("0.13.0"), "a", &[]);
+    let mut watcher = miss_the_removal_of_a_topic(&cluster, &node, GOSSIPERD);
+    wait_until("it reports the key", || has_reported_a_loss(&cluster.path("watch.log")));
+    node.run(GOSSIPERD);
+    assert_eq!(watcher.change(), "t k removed");
+    watcher.wait_until_current();
+}
+
+#[test]
+fn watch_drops_the_values_of_an_earlier_run_of_dev() {
+    let address = free_address();
+    let url = format!("http://{address}");
+    let dev = || {
+        let (process, mut lines) = start(&["dev", "--nodes", "1", "--http", &address]);
+        lines.next().unwrap();
+        (process, lines)
+    };
+    let first = dev();
+    stdout(&["set", "t", "k", "1", "--url", &url], "");
+    let (_watch, mut lines) = start(&["watch", "t", "--changes", "--status", "--url", &url]);
+    assert_eq!(lines.next().unwrap(), "t k=1");
+    assert!(lines.any(|line| line == "current"));
+    drop(first);
+    let _second = dev();
+    assert_eq!(lines.find(|line| line.starts_with("t ")).unwrap(), "t k removed");
+    assert_eq!(lines.next().unwrap(), "current");
 }
 
 const CERTIFICATES: &str = "

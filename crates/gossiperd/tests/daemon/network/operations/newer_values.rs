@@ -244,6 +244,9 @@ fn a_restore_of_three_lost_machines_keeps_the_changes_since_the_backup() {
                 &json!({ "topic": topic, "prefix": prefix, "cache": cache, "caFile": ca }),
             )
         });
+        // Nobody copies the values of this view, and the backup lacks its topic.
+        let mut forgotten =
+            Application::start(&json!({ "topic": "beta", "caFile": path("ca.crt") }));
         let canary = Agent::start(&machines, "web1", "--stage canary --soak 100ms");
         fs::write(path("web1/local.conf"), "this file has no key").unwrap();
         let fleet = Agent::start(&machines, "web2", "--stage fleet --after canary --soak 100ms");
@@ -271,6 +274,8 @@ fn a_restore_of_three_lost_machines_keeps_the_changes_since_the_backup() {
         operate(
             r"printf '\377' | gossiperd set switches binary && gossiperd set switches checkout off",
         );
+        operate("gossiperd set beta banner on && gossiperd set beta search off");
+        forgotten.wait_for("flags", &json!({ "banner": "on", "search": "off" }));
         wait_for_files(&canary, &after_backup(sites, "new"));
         wait_until("the fleet is held", || fleet.read("log").contains("held: "));
         wait_until("the canary has stored its state", || {
@@ -315,6 +320,11 @@ fn a_restore_of_three_lost_machines_keeps_the_changes_since_the_backup() {
             view.wait_for("changes", &Value::from_iter(expected));
             view.wait_for("current", &json!(true));
         }
+        forgotten.wait_for("lost", &json!(["banner", "search"]));
+        assert_eq!(forgotten.ask()["flags"], json!({ "banner": "on", "search": "off" }));
+        operate(machines.take("gossiperd remove beta"));
+        forgotten.wait_for("flags", &json!({ "search": "off" }));
+        forgotten.wait_for("current", &json!(true));
         assert_eq!(fleet.files(), after_backup(sites, "held"), "the restore has opened no gate");
         operate("gossiperd override nginx --wait-applied=100s");
         for agent in [&canary, &fleet] {
