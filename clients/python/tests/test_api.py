@@ -250,3 +250,13 @@ def test_another_service_s_json_is_no_success(cluster, body):
     for call in [gossiper.members, topic.entries, lambda: topic.publish("x")]:
         with pytest.raises(GossiperError, match="like a node"):
             call()
+
+
+def test_the_initial_values_may_arrive_in_many_chunks(cluster: Cluster) -> None:
+    topic = cluster.client(cluster.node()).topic("t")
+    for key in "abcd":
+        topic.set(key, "v" * 1_000_000)
+    with topic.latest() as changes:
+        assert sorted(change.key for change in changes.initial()) == [*"abcd"]
+        topic.set("e", "later")
+        assert next(changes).key == "e"

@@ -193,7 +193,8 @@ class Subscription(Generic[T]):
     async def _confirm_and_read(self) -> None:
         if self._reader and self._reader.is_due:
             await self._reader.try_confirm()
-        if not (self._events or self._items):
+        # A reader also comes here only to acknowledge, and its queued messages must not wait.
+        if not (self._events or (self._reader and self._items)):
             self._events.extend(await self._read())
 
     async def _read(self) -> list[Event]:
