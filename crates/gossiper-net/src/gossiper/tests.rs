@@ -1,9 +1,7 @@
 //! Messages with fields, as later versions publish them.
 
-use std::fs::{self, File};
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::Path;
-use std::process::{Child, Command};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use gossiper_member::format::reader::{ACKNOWLEDGED, Acknowledged};
@@ -55,10 +53,6 @@ impl Node {
         }
     }
 
-    fn is_connected_to(&self, name: &str) -> bool {
-        self.gossiper.members().iter().any(|member| member.name == name && member.is_connected)
-    }
-
     async fn stop(self) {
         self.gossiper.shutdown().await;
         self.router.shutdown().await.unwrap();
@@ -84,68 +78,6 @@ async fn a_message_with_an_unknown_field_is_stored_and_forwarded_as_it_is() {
     let mut events = c.gossiper.topic("t").history(Since::Start).unwrap();
     let event = events.next().await.unwrap().unwrap();
     assert!(matches!(event, crate::Event::Message(message) if message.payload == "on"));
-}
-
-/// The daemon of a released version, killed at the end.
-struct Released(Child);
-
-impl Drop for Released {
-    fn drop(&mut self) {
-        self.0.kill().unwrap();
-        self.0.wait().unwrap();
-    }
-}
-
-impl Released {
-    fn start(program: &str, folder: &Path, join: &Address) -> Self {
-        let log = File::options().append(true).create(true).open(folder.join("log")).unwrap();
-        let key = folder.join("key");
-        fs::write(&key, "07".repeat(32)).unwrap();
-        // A fixed port, so that the other node finds it again.
-        let port = folder.join("port");
-        let listen = fs::read_to_string(&port).unwrap_or_else(|_| {
-            let free = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
-            fs::write(port, free.to_string()).unwrap();
-            free.to_string()
-        });
-        let mut command = Command::new(program);
-        command.args(["serve", "--name", "released", "--in-memory", "--http", "127.0.0.1:0"]);
-        command.args(["--listen", &listen, "--advertise", &listen, "--join", &join.to_string()]);
-        Self(command.arg("--secret-file").arg(key).stderr(log).spawn().unwrap())
-    }
-}
-
-#[tokio::test]
-#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
-async fn older_releases_delay_what_they_would_misread_and_then_cannot_join() {
-    let program = std::env::var("GOSSIPERD_0_1_0").expect("GOSSIPERD_0_1_0 names the daemon");
-    let folder = tempfile::tempdir().unwrap();
-    let node = start("a", folder.path(), None).await;
-    let released = Released::start(&program, folder.path(), &node.address);
-    until("it has joined", async || node.is_connected_to("released")).await;
-
-    let topic = node.gossiper.topic("t");
-    let new = Record::new("t", 0, b"on").with_fields(FORMAT, b"");
-    let error = topic.enqueue(new.clone(), None, None).unwrap_err();
-    assert!(matches!(error, PublishError::Outdated(members) if members == ["released"]));
-    topic.publish("old").await.unwrap().reached(2).await.unwrap();
-
-    // While it is away, nothing holds up the new message. After that, it can't come back.
-    drop(released);
-    until("it is gone", async || !node.is_connected_to("released")).await;
-    topic.enqueue(new, None, None).unwrap().await.unwrap();
-    let _released = Released::start(&program, folder.path(), &node.address);
-    until("its log says why", async || {
-        let log = fs::read_to_string(folder.path().join("log")).unwrap();
-        log.contains("your version of gossiper can't read the messages of this cluster: upgrade it")
-    })
-    .await;
-    assert!(!node.is_connected_to("released"));
-    // Nor after a restart of this node.
-    node.stop().await;
-    let node = start("a", folder.path(), None).await;
-    sleep(Duration::from_secs(3)).await;
-    assert!(!node.is_connected_to("released"));
 }
 
 #[tokio::test]

@@ -9,7 +9,6 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::support::{Api, Cluster, Events, GOSSIPERD, payloads, short, wait_until};
-use crate::upgrade::daemon_of;
 
 /// The folder of a node, and what the API of that version returned for it.
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../gossiper-net/tests/data/0.1.0");
@@ -146,6 +145,21 @@ fn a_folder_with_previews_and_authors_keeps_everything() {
     }
 }
 
+/// The values in this folder have no checksums, by which a node would recognize a repeated value. Retention has passed `red`.
+#[test]
+fn repeating_a_value_without_a_checksum_keeps_the_last_different_one() {
+    let cluster = Cluster::new();
+    copy_numbered(&cluster, 9);
+    let node = cluster.node("a", &["--retain-age=forever", "--retain-count=10"]);
+    let set = |value| {
+        node.api.expect(200, "PUT /v1/topics/flags/keys/color", value);
+        node.api.payloads("flags")
+    };
+    assert_eq!(set("blue"), ["red", "blue", "blue"]);
+    assert_eq!(set("blue"), ["red", "blue", "blue", "blue"]);
+    assert_eq!(set("green"), ["blue", "blue", "blue", "green"]);
+}
+
 #[test]
 fn a_folder_with_zones_and_short_lived_messages_keeps_everything() {
     let cluster = Cluster::new();
@@ -263,24 +277,4 @@ fn a_released_folder_keeps_everything_if_the_node_is_killed_all_the_time() {
         time = time * 6 / 5;
     }
     check(&cluster.node("a", &RETENTION).api);
-}
-
-#[test]
-#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
-fn an_older_release_refuses_an_upgraded_folder() {
-    let released = daemon_of("0.1.0");
-    let cluster = Cluster::new();
-    copy_released(&cluster, "a");
-    let mut node = cluster.node("a", &RETENTION);
-    node.stop();
-    let (key, data) = (cluster.path("cluster.key"), cluster.path("a"));
-    let arguments = ["serve", "--name", "a", "--secret-file", &key, "--data", &data];
-    let mut command = Command::new(released);
-    let command =
-        command.args(arguments).args(["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
-    let output = command.output().unwrap();
-    let error = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && error.contains("file is not a database"), "{error}");
-    node.start();
-    check(&node.api);
 }

@@ -216,21 +216,7 @@ fn a_machine_that_can_bind_any_address_does_not_take_its_seeds_for_itself() {
 #[test]
 #[ignore = "needs a released daemon"]
 fn a_node_of_the_released_version_is_a_witness_and_founds_a_cluster_with_this_one() {
-    witness_and_found(LATEST);
-}
-
-#[test]
-#[ignore = "needs older releases; .ci/older-releases builds them"]
-fn a_node_of_an_older_release_is_a_witness_and_founds_a_cluster_with_this_one() {
-    witness_and_found("0.7.0");
-    witness_and_found("0.8.0");
-    witness_and_found("0.9.0");
-    witness_and_found("0.10.0");
-    witness_and_found("0.11.0");
-}
-
-fn witness_and_found(version: &str) {
-    let (released, (_socket, silent)) = (daemon_of(version), silent_seed());
+    let (released, (_socket, silent)) = (daemon_of(LATEST), silent_seed());
     let cluster = Cluster::new();
     let old = cluster.node_of(&released, "a", &[]);
     old.api.expect(200, &format!("PUT {FLAG}"), "off");

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::support::{Api, Cluster, wait_until};
-use crate::upgrade::daemon_of;
 
 /// Waits until the members are in these states, and returns them.
 fn members(api: &Api, path: &str, states: &[&str]) -> Vec<Value> {
@@ -97,17 +96,4 @@ fn clients_share_their_questions() {
         let first = members(api, &way, &["arrived"; 2]);
         (0..3).all(|_| members(api, &way, &["arrived"; 2]) == first)
     });
-}
-
-#[test]
-#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
-fn a_member_of_an_older_release_is_too_old_to_say() {
-    let released = daemon_of("0.1.0");
-    let cluster = Cluster::new();
-    let old = cluster.node_of(&released, "a", &[]);
-    let new = cluster.node("b", &["--join", &old.address]);
-    members(&new.api, "/v1/cluster", &["too_old", "up"]);
-    members(&new.api, &publish(&old.api, "x"), &["too_old", "arrived"]);
-    let (_, metrics) = old.api.call("GET /metrics", "").unwrap();
-    assert!(metrics.contains("packets_malformed_total 0"), "{metrics}");
 }

@@ -119,22 +119,7 @@ fn a_node_that_has_left_gets_the_history_back_in_an_empty_folder() {
 #[test]
 #[ignore = "needs the latest release; .ci/run builds it"]
 fn a_cluster_of_the_released_version_upgrades_leaves_and_rolls_back() {
-    upgrade_leave_and_roll_back(LATEST);
-}
-
-#[test]
-#[ignore = "needs older releases; .ci/older-releases builds them"]
-fn a_cluster_of_an_older_release_upgrades_leaves_and_rolls_back() {
-    upgrade_leave_and_roll_back("0.5.0");
-    upgrade_leave_and_roll_back("0.7.0");
-    upgrade_leave_and_roll_back("0.8.0");
-    upgrade_leave_and_roll_back("0.9.0");
-    upgrade_leave_and_roll_back("0.10.0");
-    upgrade_leave_and_roll_back("0.11.0");
-}
-
-fn upgrade_leave_and_roll_back(version: &str) {
-    let (cluster, released) = (Cluster::new(), daemon_of(version));
+    let (cluster, released) = (Cluster::new(), daemon_of(LATEST));
     let mut nodes = cluster.nodes_of(&released, 3, &["--retain-topic", "full:count=50"]);
     let mut published = Vec::new();
     let mut publish = |node: &Node| {

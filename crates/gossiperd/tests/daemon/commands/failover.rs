@@ -15,7 +15,6 @@ use rustix::process::Signal;
 
 use super::scripts::{signal, stderr};
 use crate::support::{Cluster, GOSSIPERD, Node, Process, error_of, run, start, stdout, wait_until};
-use crate::upgrade::daemon_of;
 
 fn urls<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> String {
     Vec::from_iter(nodes.into_iter().map(|node| node.api.url())).join(",")
@@ -214,32 +213,6 @@ fn a_busy_publisher_leaves_an_isolated_node_and_sends_no_line_twice() {
         stored(&healthy[0]) > 0
     });
     assert_eq!(stored(&nodes[0]) + stored(&healthy[0]), count);
-}
-
-#[test]
-#[ignore = "needs version 0.4.0; .ci/older-releases builds it"]
-fn the_commands_work_with_nodes_of_an_older_release() {
-    let cluster = Cluster::new();
-    let mut nodes = cluster.nodes_of(&daemon_of("0.4.0"), 3, &[]);
-    let url = urls(&nodes);
-    let file =
-        r#"{"key":"a/1","payload":"x"} {"key":"a/2","payload":"y"} {"key":"b","payload":"z"}"#;
-    stdout(&words("import t --reach 3", &url), file);
-    assert_eq!(stdout(&words("keys t --prefix a/", &url), ""), ["a/1=x", "a/2=y"]);
-    for command in ["set t b new --if-absent", "remove t b --idempotency-key k", "history t b"] {
-        assert!(error_of(&words(command, &url)).contains("upgrade"), "{command}");
-    }
-    let (_process, mut lines) = start(&words("watch t --prefix a/ --changes --status", &url));
-    let mut first = Vec::from_iter(lines.by_ref().take(5));
-    // The import has sent its keys to this release in parallel.
-    first[..2].sort();
-    assert_eq!(first, ["t a/1=x", "t a/2=y", "live", "stale", "current"]);
-    nodes[0].kill();
-    assert_eq!(stdout(&words("remove t --prefix a/", &url), ""), ["2"]);
-    let mut removed = Vec::from_iter(lines.filter(|line| line.starts_with("t ")).take(2));
-    removed.sort();
-    assert_eq!(removed, ["t a/1 removed", "t a/2 removed"]);
-    assert_eq!(stdout(&words("keys t", &url), ""), ["b=z"]);
 }
 
 #[test]

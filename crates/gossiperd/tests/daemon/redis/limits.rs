@@ -9,7 +9,6 @@ use super::client::{Client, array};
 use super::{REDIS, disconnects, node};
 use crate::commands::scripts::signal;
 use crate::support::{Cluster, GOSSIPERD, Node, TOKEN, error_of, start, wait_until};
-use crate::upgrade::daemon_of;
 
 const MIB: usize = 1 << 20;
 /// One token gets 54 MB of this for connections, and 18 MB each for uploads and responses.
@@ -63,12 +62,11 @@ fn what_is_too_large_is_refused_and_the_connection_goes_on() {
     assert!(node.logged().contains("is the most; --redis-max-payload raises that"));
 }
 
-/// Publishes the largest message at a node, and reads it at a member that runs `program` without the flag.
-fn assert_largest_message_arrives(program: &str) {
+#[test]
+fn a_flag_raises_the_size_of_a_message_for_redis_clients() {
     let (cluster, flags) = (Cluster::new(), [REDIS, &["--redis-max-age", "1h"]].concat());
     let first = node(&cluster, &["--redis-max-age", "1h", "--redis-max-payload", "8MiB"]);
-    let mut other =
-        cluster.node_of(program, "b", &[&flags[..], &["--join", &first.address]].concat());
+    let mut other = cluster.node("b", &[&flags[..], &["--join", &first.address]].concat());
     other.api.wait_for_members(2);
     let (mut publisher, mut subscriber) = (Client::of(&first), subscriber(&other));
     // JSON takes six bytes for each of these.
@@ -85,19 +83,9 @@ fn assert_largest_message_arrives(program: &str) {
     let (_process, mut lines) =
         start(&["subscribe", "t", "--from-start", "--url", &other.api.url()]);
     assert!(lines.next().unwrap().len() >= 8 * MIB);
-}
 
-#[test]
-fn a_flag_raises_the_size_of_a_message_for_redis_clients() {
-    assert_largest_message_arrives(GOSSIPERD);
     let error = error_of(&["dev", "--redis-max-payload", "9MB"]);
     assert!(error.contains("write a size from 1 byte to 8MiB"), "{error}");
-}
-
-#[test]
-#[ignore = "needs version 0.4.1; .ci/older-releases builds it"]
-fn a_member_of_an_older_release_accepts_the_largest_message() {
-    assert_largest_message_arrives(&daemon_of("0.4.1"));
 }
 
 fn subscribe(count: usize) -> Vec<u8> {

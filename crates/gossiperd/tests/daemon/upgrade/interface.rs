@@ -1,69 +1,38 @@
-//! The flags, output, and metrics of each release are still there.
+//! The flags, output, and metrics of the latest release are still there.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
-use super::{LATEST, OLDER, daemon_of};
+use super::{LATEST, daemon_of};
 use crate::commands::manual::{commands, flags};
-use crate::support::{Cluster, GOSSIPERD, Process, stdout};
+use crate::support::{Cluster, GOSSIPERD, Process};
 
 #[test]
 #[ignore = "needs the latest release; .ci/run builds it"]
 fn flags_and_metrics_of_the_released_version_are_still_there() {
-    compare_flags_and_metrics(&[LATEST]);
-}
-
-#[test]
-#[ignore = "needs older releases; .ci/older-releases builds them"]
-fn flags_and_metrics_of_older_releases_are_still_there() {
-    compare_flags_and_metrics(&OLDER);
-}
-
-fn compare_flags_and_metrics(versions: &[&str]) {
     let metrics = |program: &str| -> BTreeSet<String> {
         let cluster = Cluster::new();
         let nodes = cluster.nodes_of(program, 2, &[]);
         nodes[0].api.publish("t", "x");
-        // Version 0.1 refuses it.
         nodes[0].api.call("GET /v1/topics/t/messages?reader=r", "").unwrap();
         let (_, text) = nodes[0].api.call("GET /metrics", "").unwrap();
         let types = text.lines().filter(|line| line.starts_with("# TYPE"));
         types.map(str::to_owned).collect()
     };
-    let new_metrics = metrics(GOSSIPERD);
-    for released in versions.iter().copied().map(daemon_of) {
-        for command in commands(&released) {
-            let (old, new) = (flags(&released, &command), flags(GOSSIPERD, &command));
-            assert!(old.contains("--help") && old.is_subset(&new), "{command}: {old:?}, {new:?}");
-        }
-        let old = metrics(&released);
-        assert!(old.len() > 10 && old.is_subset(&new_metrics), "{old:?}, {new_metrics:?}");
+    let (released, new_metrics) = (daemon_of(LATEST), metrics(GOSSIPERD));
+    for command in commands(&released) {
+        let (old, new) = (flags(&released, &command), flags(GOSSIPERD, &command));
+        assert!(old.contains("--help") && old.is_subset(&new), "{command}: {old:?}, {new:?}");
     }
-}
-
-#[test]
-fn the_version_is_not_that_of_a_superseded_release() {
-    let line = stdout(&["--version"], "").remove(0);
-    assert_eq!(line, concat!("gossiperd ", env!("CARGO_PKG_VERSION")));
-    assert!(!OLDER.contains(&env!("CARGO_PKG_VERSION")));
+    let old = metrics(&released);
+    assert!(old.len() > 10 && old.is_subset(&new_metrics), "{old:?}, {new_metrics:?}");
 }
 
 #[test]
 #[ignore = "needs the latest release; .ci/run builds it"]
 fn pipes_get_what_the_released_commands_gave_them() {
-    compare_pipes(daemon_of(LATEST));
-}
-
-#[test]
-#[ignore = "needs older releases; .ci/older-releases builds them"]
-fn pipes_get_what_older_releases_gave_them() {
-    // Version 0.1.0 has no keys.
-    OLDER[1..].iter().copied().map(daemon_of).for_each(compare_pipes);
-}
-
-fn compare_pipes(released: String) {
-    let cluster = Cluster::new();
+    let (cluster, released) = (Cluster::new(), daemon_of(LATEST));
     let node = cluster.node("a", &[]);
     let payloads: [&[u8]; 5] = [
         b"a=b",

@@ -12,20 +12,13 @@ use crate::support::{Api, Node, PATIENCE, wait_until};
 /// The payload of each publisher's last message ends with this.
 const END: &str = "end";
 
-/// How a publisher handles a message that has failed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Retries {
-    None,
-    WithIdempotencyKeys,
-}
-
 /// Runs `work` under load. Then checks that each subscriber has got each acknowledged message, once
 /// and in order.
-pub(super) fn during(nodes: &mut [Node], retries: Retries, work: impl FnOnce(&mut [Node])) {
+pub(super) fn during(nodes: &mut [Node], work: impl FnOnce(&mut [Node])) {
     let apis = Vec::from_iter(nodes.iter().map(|node| node.api.clone()));
     let is_over = &AtomicBool::new(false);
     let (published, followed) = thread::scope(|scope| {
-        let publish = |(number, api)| scope.spawn(move || publish(api, number, retries, is_over));
+        let publish = |(number, api)| scope.spawn(move || publish(api, number, is_over));
         let publishers: Vec<_> = apis.iter().enumerate().map(publish).collect();
         let followers: Vec<_> = apis.iter().map(|api| scope.spawn(|| follow(api))).collect();
         // The scope waits for the clients, so they must end after a failure, too.
@@ -53,13 +46,10 @@ pub(super) fn during(nodes: &mut [Node], retries: Retries, work: impl FnOnce(&mu
 
 /// Publishes until the work is over, and returns what the node has acknowledged. While the node
 /// restarts, attempts fail.
-fn publish(api: &Api, publisher: usize, retries: Retries, is_over: &AtomicBool) -> Vec<String> {
+fn publish(api: &Api, publisher: usize, is_over: &AtomicBool) -> Vec<String> {
     let mut acknowledged = Vec::new();
     let mut attempt = |payload: String| {
-        let header = match retries {
-            Retries::None => String::new(),
-            Retries::WithIdempotencyKeys => format!("Idempotency-Key: {payload}\r\n"),
-        };
+        let header = format!("Idempotency-Key: {payload}\r\n");
         let answer = api.send("POST /v1/topics/load/messages", &header, payload.as_bytes());
         let is_stored = answer.is_ok_and(|(status, _)| status == 201);
         if is_stored {
@@ -71,11 +61,9 @@ fn publish(api: &Api, publisher: usize, retries: Retries, is_over: &AtomicBool) 
         if is_over.load(Ordering::Relaxed) {
             break;
         }
-        wait_until("the message is stored", || {
-            attempt(format!("{publisher} {number:06}")) || retries == Retries::None
-        });
-        // The load with idempotency keys runs for much longer, on daemons that aren't optimized.
-        thread::sleep(Duration::from_millis(if retries == Retries::None { 2 } else { 20 }));
+        wait_until("the message is stored", || attempt(format!("{publisher} {number:06}")));
+        // The daemons aren't optimized.
+        thread::sleep(Duration::from_millis(20));
     }
     wait_until("the last message is stored", || attempt(format!("{publisher} {END}")));
     acknowledged

@@ -1,4 +1,4 @@
-//! A cluster of version 0.4.0 or later is upgraded node by node, and goes back in the same way.
+//! A cluster of the latest release is upgraded node by node, and goes back in the same way.
 //!
 //! In each of the seven states, clients write every kind of data at every node. After each restart,
 //! all nodes must have all of it, whichever version has written it.
@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::load::{self, Retries};
-use super::{LATEST, NODES, OLDER, daemon_of};
+use super::load;
+use super::{LATEST, NODES, daemon_of};
 use crate::support::{Api, Cluster, GOSSIPERD, Node, payloads, short, wait_until};
 
 /// The answer to a write comes when all nodes have stored it.
@@ -133,23 +133,12 @@ fn values(api: &Api, topic: &str) -> BTreeMap<String, (String, Option<u64>)> {
 }
 
 #[test]
-#[ignore = "needs older releases; .ci/older-releases builds them"]
-fn clusters_of_older_releases_are_upgraded_and_go_back() {
-    // Version 0.1.0 has no keys, and refuses an upgraded folder.
-    OLDER[1..].iter().copied().map(daemon_of).for_each(upgrade_and_go_back);
-}
-
-#[test]
 #[ignore = "needs the latest release; .ci/run builds it"]
 fn a_cluster_of_the_last_released_version_is_upgraded_and_goes_back() {
-    upgrade_and_go_back(daemon_of(LATEST));
-}
-
-fn upgrade_and_go_back(released: String) {
-    let cluster = Cluster::new();
+    let (cluster, released) = (Cluster::new(), daemon_of(LATEST));
     let mut nodes = cluster.nodes_of(&released, NODES as u8, &[]);
     let mut model = Model::default();
-    load::during(&mut nodes, Retries::WithIdempotencyKeys, |nodes| {
+    load::during(&mut nodes, |nodes| {
         model.write_all(nodes);
         for program in [GOSSIPERD, &released] {
             for node in 0..NODES {

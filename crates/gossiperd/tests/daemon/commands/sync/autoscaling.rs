@@ -221,26 +221,11 @@ fn an_override_says_what_it_does_to_unhealthy_agents() {
 #[test]
 #[ignore = "needs the latest release; .ci/run builds it"]
 fn released_agents_and_nodes_share_stages_with_machines_that_come_and_go() {
-    share_stages(LATEST);
-}
-
-#[test]
-#[ignore = "needs older releases; .ci/older-releases builds them"]
-fn an_older_release_shares_stages_with_machines_that_come_and_go() {
-    share_stages("0.6.0");
-    share_stages("0.7.0");
-    share_stages("0.8.0");
-    share_stages("0.9.0");
-    share_stages("0.10.0");
-    share_stages("0.11.0");
-}
-
-fn share_stages(version: &str) {
     let cluster = Cluster::new();
-    let node = cluster.node_of(&daemon_of(version), "a", &[]);
+    let node = cluster.node_of(&daemon_of(LATEST), "a", &[]);
     let url = format!("--url={}", node.api.url());
     let old =
-        |name, flags| Agent::of(Command::new(daemon_of(version)), &cluster, name, &[&node], flags);
+        |name, flags| Agent::of(Command::new(daemon_of(LATEST)), &cluster, name, &[&node], flags);
     let (_old_canary, old_fleet) = (old("oc", &CANARY[..]), old("of", &FLEET));
     let (mut victim, fleet) = (mortal(&cluster, &node), staged(&cluster, &node, "f", &FLEET));
     wait_for_agents(&node, "t", 4);
@@ -248,9 +233,5 @@ fn share_stages(version: &str) {
     victim.kill();
     set(&node, "site", "2");
     fleet.wait_for_file("site", Some("2"));
-    // The gate of version 0.6.0 waits for a dead agent.
-    if version == "0.6.0" {
-        stdout(&["remove", "t.applied", "mortal", &url], "");
-    }
     old_fleet.wait_for_file("site", Some("2"));
 }

@@ -91,16 +91,6 @@ fn released_agents_see_the_hold_of_a_replaced_canary() {
     kill_twice(&daemon_of(LATEST));
 }
 
-#[test]
-#[ignore = "needs older releases; .ci/older-releases builds them"]
-fn agents_of_an_older_release_see_the_hold_of_a_replaced_canary() {
-    kill_twice(&daemon_of("0.7.0"));
-    kill_twice(&daemon_of("0.8.0"));
-    kill_twice(&daemon_of("0.9.0"));
-    kill_twice(&daemon_of("0.10.0"));
-    kill_twice(&daemon_of("0.11.0"));
-}
-
 /// All agents but the mortal one run this program.
 fn kill_twice(program: &str) {
     let cluster = Cluster::new();

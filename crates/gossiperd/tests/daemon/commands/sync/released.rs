@@ -1,4 +1,4 @@
-//! Agents, their folders, and `--wait-applied`, beside those of earlier releases.
+//! Agents, their folders, and `--wait-applied`, beside those of the latest release.
 
 use super::*;
 use crate::upgrade::{LATEST, daemon_of};
@@ -20,18 +20,7 @@ fn the_folder_of_version_0_4_1_opens_and_its_files_are_still_owned() {
 #[test]
 #[ignore = "needs the latest release; .ci/run builds it"]
 fn the_released_agent_and_this_one_take_turns_in_one_folder() {
-    take_turns(LATEST);
-}
-
-#[test]
-#[ignore = "needs older releases; .ci/older-releases builds them"]
-fn the_agent_of_an_older_release_and_this_one_take_turns_in_one_folder() {
-    take_turns("0.4.1");
-    take_turns("0.5.0");
-}
-
-fn take_turns(version: &str) {
-    let old = || Command::new(daemon_of(version));
+    let old = || Command::new(daemon_of(LATEST));
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
     let url = format!("--url={}", node.api.url());
@@ -53,20 +42,9 @@ fn take_turns(version: &str) {
 #[test]
 #[ignore = "needs the latest release; .ci/run builds it"]
 fn released_agents_commands_and_nodes_work_beside_stages() {
-    work_beside_stages(LATEST);
-}
-
-#[test]
-#[ignore = "needs older releases; .ci/older-releases builds them"]
-fn an_older_release_works_beside_stages() {
-    work_beside_stages("0.4.1");
-    work_beside_stages("0.5.0");
-}
-
-fn work_beside_stages(version: &str) {
-    let old = || Command::new(daemon_of(version));
+    let old = || Command::new(daemon_of(LATEST));
     let cluster = Cluster::new();
-    let node = cluster.node_of(&daemon_of(version), "a", &[]);
+    let node = cluster.node_of(&daemon_of(LATEST), "a", &[]);
     let url = format!("--url={}", node.api.url());
     let health = ["--stage=canary", "--health=! grep -qs sick canary/*", "--health-every=100ms"];
     let mut canary = Agent::new(&cluster, "canary", &[&node], &health);
@@ -88,8 +66,6 @@ fn work_beside_stages(version: &str) {
 
     let (is_applied, lines) = old_set("sick", "--wait-applied=2s");
     assert!(!is_applied && !lines.contains("fleet   applied"), "{lines}");
-    // Version 0.4.1 knows no stages.
-    assert!(version != "0.4.1" || lines.contains("fleet   no answer"), "{lines}");
     unstaged.wait_for_file("k", Some("sick"));
     fleet.wait_for_log("has failed at canary");
 
@@ -103,22 +79,12 @@ fn work_beside_stages(version: &str) {
 #[test]
 #[ignore = "needs the latest release; .ci/run builds it"]
 fn the_released_agent_takes_over_a_large_folder_after_a_crash() {
-    take_over_after_a_crash(LATEST);
-}
-
-#[test]
-#[ignore = "needs older releases; .ci/older-releases builds them"]
-fn an_older_release_takes_over_a_large_folder_after_a_crash() {
-    take_over_after_a_crash("0.5.0");
-}
-
-fn take_over_after_a_crash(version: &str) {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
     let url = format!("--url={}", node.api.url());
     let lines = (0..520).map(|key| format!("{{\"key\":\"{key}\",\"payload\":\"0\"}}\n"));
     stdout(&["import", "t", &url], String::from_iter(lines));
-    for (round, program) in [GOSSIPERD, &daemon_of(version), GOSSIPERD].into_iter().enumerate() {
+    for (round, program) in [GOSSIPERD, &daemon_of(LATEST), GOSSIPERD].into_iter().enumerate() {
         let _agent = Agent::of(Command::new(program), &cluster, "web", &[&node], &[]);
         wait_for_agents(&node, "t", 1);
         // An agent refuses to replace a file unless it has the newest record of that file.

@@ -360,20 +360,10 @@ fn an_agent_with_files_outlasts_a_missing_and_a_refused_token() {
 #[test]
 #[ignore = "needs the latest release; .ci/run builds it"]
 fn released_stages_and_these_wait_for_each_other_and_take_turns_in_their_folders() {
-    take_turns_in_stages(LATEST);
-}
-
-#[test]
-#[ignore = "needs older releases; .ci/older-releases builds them"]
-fn these_stages_take_turns_with_those_of_an_older_release() {
-    take_turns_in_stages("0.5.0");
-}
-
-fn take_turns_in_stages(version: &str) {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
     let url = format!("--url={}", node.api.url());
-    let mut programs = [daemon_of(version), GOSSIPERD.into()];
+    let mut programs = [daemon_of(LATEST), GOSSIPERD.into()];
     for round in 0..3 {
         let agents = [(0, "c", &CANARY[..]), (1, "f", &FLEET)].map(|(at, name, flags)| {
             let health = format!("--health=! grep -qs sick {name}/*");

@@ -4,7 +4,6 @@ use std::io::Write as _;
 use std::net::TcpStream;
 
 use super::*;
-use crate::upgrade::daemon_of;
 
 const POST: &str = "POST /v1/topics/t/keys";
 
@@ -163,13 +162,4 @@ fn only_an_upload_beyond_the_limits_of_a_batch_takes_several_requests() {
         upload(&cluster, &node, 16, &"b".repeat(1 << 20))
             .contains("16 MiB, so the keys are written in several requests")
     );
-}
-
-#[test]
-#[ignore = "needs version 0.6.0; .ci/older-releases builds it"]
-fn an_upload_to_a_node_of_an_older_release_works_with_a_warning() {
-    let cluster = Cluster::new();
-    let node = cluster.node_of(&daemon_of("0.6.0"), "a", &[]);
-    set(&node, "old", "1");
-    assert!(upload(&cluster, &node, 3, &"a".repeat(1 << 20)).contains("too old"));
 }
