@@ -51,6 +51,9 @@ pub struct Health {
     /// For the answering node: the word in its header `Gossiper-Status`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<String>,
+    /// For a peer of the answering node: its release, if that differs from the header `Gossiper-Version`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 /// A member has left, or was forgotten.

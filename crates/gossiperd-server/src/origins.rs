@@ -11,7 +11,7 @@ const HEADERS: &str = "Authorization, Cache-Control, Content-Encoding, Content-T
                        Idempotency-Key, Idempotency-Offset, If-Match, If-None-Match, Last-Event-ID";
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Gossiper-Features, Gossiper-Id, Gossiper-Members, Gossiper-Members-Up, Gossiper-Status, \
-     Retry-After, WWW-Authenticate",
+     Gossiper-Version, Retry-After, WWW-Authenticate",
 );
 /// For how many seconds a browser may reuse a preflight.
 const MAX_AGE: &str = "600";

@@ -22,9 +22,9 @@ use self::events::ToldZones;
 pub use self::output::{
     DIAL_TIMEOUT, IDLE_TIMEOUT, KEEP_ALIVE, Output, QUEUE_BYTES_MAX, QUEUE_MAX, Reason,
 };
-use self::sparse::{MESH_UPTO, OLD_MESH_MAX, Sparse};
+use self::sparse::{MESH_UPTO, Sparse};
 use crate::cluster::members::{Absences, Key, Learned, Member, Members};
-use crate::format::greeting::Greeting;
+use crate::format::greeting::{Greeting, RELEASE};
 use crate::format::member::FORMER_MAX;
 use crate::format::record::{FORMAT, SPARSE, ZONES};
 use crate::model::random::Random;
@@ -207,6 +207,7 @@ impl Links {
             identity,
             proofs,
             takes_shortcuts: true,
+            release: Some(RELEASE.into()),
         }
     }
 
@@ -289,6 +290,7 @@ impl Links {
         is_dialer: bool,
         now: Instant,
     ) -> Result<NodeId, Reason> {
+        let is_outdated = greeting.is_outdated();
         let Greeting {
             incarnation,
             member,
@@ -301,13 +303,10 @@ impl Links {
             ..
         } = greeting;
         let (number, key, name) = (member.number, member.key, member.name.clone());
-        let is_new = self.members.get(&name).is_none_or(|known| known.has_left);
         if !self.is_storing {
             return Err(Reason::NotStoring);
-        } else if format < self.required {
-            return Err(self.refuse(name, Reason::Outdated));
-        } else if format < SPARSE && is_new && self.members.count() >= OLD_MESH_MAX {
-            return Err(self.refuse(name, Reason::TooLarge));
+        } else if is_outdated || format < self.required {
+            return Err(self.refuse(name));
         }
         self.meet(number, &name, identity, now)?;
         let is_dialed_by_lower = is_dialer == (self.members.me().number < number);
@@ -584,21 +583,20 @@ impl Links {
         for number in outdated.map(|(&number, _)| number).collect::<Vec<_>>() {
             let name = self.members.name_of(number).unwrap_or_default().to_owned();
             self.disconnect(number, Reason::Outdated, now);
-            self.refuse(name, Reason::Outdated);
+            self.refuse(name);
         }
         true
     }
 
     /// Says once that a member must be upgraded.
-    fn refuse(&mut self, name: String, reason: Reason) -> Reason {
+    fn refuse(&mut self, name: String) -> Reason {
         if self.refused.insert(name.clone()) {
-            let why = match reason {
-                Reason::TooLarge => "needs a connection to each member",
-                _ => "can't read the messages of this cluster",
-            };
-            tracing::warn!("{name} can't join, because its version of gossiper {why}: upgrade it");
+            tracing::warn!(
+                "{name} can't join, because its version of gossiper is too old: upgrade it to {RELEASE}. \
+                 For a rolling upgrade, take all nodes to 0.13.0 first"
+            );
         }
-        reason
+        Reason::Outdated
     }
 }
 

@@ -8,6 +8,11 @@ use crate::format::member::Member;
 
 /// The largest greeting. Its member record may have 16 addresses with 260 bytes each.
 pub const GREETING_MAX: usize = 8 << 10;
+/// The release of this node.
+pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
+/// The lowest [format](crate::format::record::FORMAT) that a peer must read. It stays a constant: if a node stored a higher
+/// floor, it could refuse all its peers after a rollback.
+const FORMAT_MIN: u64 = 6;
 
 /// A node's description of itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -18,22 +23,31 @@ pub struct Greeting {
     pub member: Member,
     /// The newest [format](crate::format::record::FORMAT) of messages that the sender reads.
     pub format: u64,
-    /// How many members the sender knows. Earlier versions don't say.
+    /// How many members the sender knows.
     pub known: u64,
     /// If the sender doesn't connect to all members: the [hash](crate::cluster::members::Members::hash) of its list.
     pub sparse: Option<u64>,
     /// The [hash](crate::cluster::members::Members::zones_hash) of the zones in its list.
     pub zones: u64,
-    /// The cluster that the sender's data belongs to. Version 0.4 and earlier don't say.
+    /// The cluster that the sender's data belongs to. A node without secrets sends none.
     pub identity: Option<Identity>,
     /// They show which secrets the sender has. The host makes and checks them.
     pub proofs: Vec<[u8; 32]>,
     /// Whether the sender understands [notices](super::packet::Packet::Notice) and
     /// [direct copies](super::packet::Packet::Copies). Versions up to 0.11 don't say.
     pub takes_shortcuts: bool,
+    /// The sender's [release](RELEASE). Versions up to 0.13 don't say.
+    pub release: Option<String>,
 }
 
 impl Greeting {
+    /// Whether this node must refuse the sender. A node up to 0.11 would skip direct copies, and then misread the packets
+    /// that refer to their streams.
+    #[must_use]
+    pub fn is_outdated(&self) -> bool {
+        self.format < FORMAT_MIN || !self.takes_shortcuts
+    }
+
     /// The greeting as a packet, which begins with its length.
     #[must_use]
     pub fn to_packet(&self) -> Vec<u8> {
@@ -55,6 +69,9 @@ impl Greeting {
         if self.takes_shortcuts {
             put(&mut out, 10, 1);
         }
+        if let Some(release) = &self.release {
+            put_with(&mut out, 11, |out| out.extend(release.bytes()));
+        }
         let len = out.len() - 3;
         out[..3].copy_from_slice(&(len as u32).to_le_bytes()[..3]);
         out
@@ -68,7 +85,7 @@ impl Greeting {
     pub fn from_packet(bytes: Bytes) -> Result<Self, Malformed> {
         let (mut reader, mut incarnation, mut member) = (Reader(bytes), 0, None);
         let (mut format, mut known, mut proofs, mut sparse) = (0, 0, Vec::new(), None);
-        let (mut identity, mut zones, mut takes_shortcuts) = (None, 0, false);
+        let (mut identity, mut zones, mut takes_shortcuts, mut release) = (None, 0, false, None);
         while !reader.is_empty() {
             match reader.field()? {
                 Field::Number(1, number) => incarnation = number,
@@ -80,6 +97,7 @@ impl Greeting {
                 Field::Bytes(8, fields) => identity = Some(Identity::take(fields)?),
                 Field::Number(9, hash) => zones = hash,
                 Field::Number(10, number) => takes_shortcuts = number != 0,
+                Field::Bytes(11, text) => release = Some(text.text()?),
                 _ => {}
             }
         }
@@ -93,6 +111,7 @@ impl Greeting {
             identity,
             proofs,
             takes_shortcuts,
+            release,
         })
     }
 }

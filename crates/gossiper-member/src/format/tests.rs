@@ -193,11 +193,12 @@ proptest! {
         identity in option::of(identity()),
         proofs in vec(any::<u8>().prop_map(|byte| [byte; 32]), 0..12),
         takes_shortcuts: bool,
+        release in option::of(".{0,20}"),
     ) {
         let note = written(|out| identity.iter().for_each(|it| it.put_in_note(out)));
         prop_assert_eq!(&Identity::from_note(note.0), &identity);
         let member = member();
-        let greeting = Greeting { incarnation, member, format, known, sparse, zones, identity, proofs, takes_shortcuts };
+        let greeting = Greeting { incarnation, member, format, known, sparse, zones, identity, proofs, takes_shortcuts, release };
         let packet = Bytes::from(greeting.to_packet());
         prop_assert_eq!(u32::from_le_bytes([packet[0], packet[1], packet[2], 0]) as usize, packet.len() - 3);
         prop_assert_eq!(Greeting::from_packet(packet.slice(3..)), Ok(greeting));

@@ -33,7 +33,7 @@ pub enum Cause {
     Stopped,
     /// It has closed the connection without a reason.
     Closed,
-    /// It can't store messages. Members up to version 0.7 don't add their error.
+    /// It can't store messages.
     NotStoring(Option<Arc<str>>),
     /// This node can't store messages.
     LocalNotStoring,
@@ -53,8 +53,7 @@ pub enum Cause {
     LocalOutdated,
     /// Two running nodes have its name, at these addresses. This node talks to the first.
     SameName([Arc<str>; 2]),
-    /// It talks to another node with this node's name. In this situation, a node of version 0.7.0 or earlier can
-    /// log that its seed "has another secret".
+    /// It talks to another node with this node's name.
     LocalSameName,
     /// The same, said of this node itself.
     Displaced,
@@ -112,7 +111,7 @@ impl Cause {
                 "it has another secret or a copy of another member's data, or the member list is full"
                     .into(),
             )),
-            Reason::Outdated | Reason::TooLarge => Some(Self::Outdated),
+            Reason::Outdated => Some(Self::Outdated),
             Reason::NotStoring => Some(Self::LocalNotStoring),
             Reason::Foreign => Some(Self::OtherCluster),
         }
@@ -136,7 +135,7 @@ impl Cause {
             () if is(Reason::Refused) => Self::Refused,
             () if is(Reason::Replaced) => Self::Replaced,
             () if is(Reason::SameName) => Self::LocalSameName,
-            () if is(Reason::Outdated) || is(Reason::TooLarge) => Self::LocalOutdated,
+            () if is(Reason::Outdated) => Self::LocalOutdated,
             () if is(Reason::Foreign) => Self::OtherCluster,
             () if is(Reason::NotStoring) => {
                 let words = String::from_utf8_lossy(&close.reason);
@@ -187,8 +186,8 @@ impl fmt::Display for Cause {
             Self::AddressTaken(name) => return write!(f, "the member {name} has the same address"),
             Self::Refused => "it refuses the local node, which probably has another secret",
             Self::OtherCluster => "its data and the local node's belong to different clusters",
-            Self::Outdated => "its version is too old for this cluster",
-            Self::LocalOutdated => "the local node's version is too old for this cluster",
+            Self::Outdated => "its version is too old for this cluster: upgrade it",
+            Self::LocalOutdated => "the local node's version is too old for this cluster: upgrade the local node",
             Self::SameName([winner, loser]) => {
                 return write!(f, "two nodes have this name: one at {winner}, and one at {loser}, which is left out");
             }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use gossiper_member::cluster::links::{DIAL_TIMEOUT, IDLE_TIMEOUT};
 use gossiper_member::cluster::members::Status;
-use gossiper_member::format::greeting::Greeting;
+use gossiper_member::format::greeting::{Greeting, RELEASE};
 
 use super::cause::{Cause, detail};
 
@@ -25,6 +25,8 @@ const REFUSED_WITHIN: Duration = Duration::from_secs(3);
 const DEAD_WITHIN: Duration = IDLE_TIMEOUT.saturating_mul(2);
 /// A node without a connection dials again at most ten seconds after each timeout. This covers two attempts.
 const DIALS_WITHIN: Duration = DIAL_TIMEOUT.saturating_mul(4);
+/// Stands for the release of a member whose greeting names none.
+const UNNAMED_RELEASE: &str = "0.13.0 or earlier";
 
 /// The recent history of a node's connection to a member.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -37,6 +39,9 @@ pub struct Health {
     pub last_worked: Option<Instant>,
     /// How often this node has lost the member in the last ten minutes.
     pub outages: usize,
+    /// The member's release, if it differs from this node's, such as `0.15.0` or `0.13.0 or earlier`. A node knows only the
+    /// releases of the members that it has a [direct](crate::MemberStatus::is_direct) connection to.
+    pub version: Option<Arc<str>>,
 }
 
 /// One start of a member.
@@ -45,18 +50,22 @@ pub(super) struct Run {
     incarnation: u64,
     /// The first address that it advertises, or else the one that it sends from.
     address: Arc<str>,
+    /// See [`Health::version`].
+    version: Option<Arc<str>>,
 }
 
 impl Run {
     pub(super) fn of(greeting: &Greeting) -> Self {
         let address =
             greeting.member.addresses.first().map_or("an unknown address", String::as_str);
-        Self { incarnation: greeting.incarnation, address: detail(address) }
+        let release = greeting.release.as_deref().unwrap_or(UNNAMED_RELEASE);
+        let version = (release != RELEASE).then(|| detail(release));
+        Self { incarnation: greeting.incarnation, address: detail(address), version }
     }
 
     /// A run that has knocked from this address.
     pub(super) fn at(incarnation: u64, from: SocketAddr) -> Self {
-        Self { incarnation, address: canonical(from).to_string().into() }
+        Self { incarnation, address: canonical(from).to_string().into(), version: None }
     }
 }
 
@@ -314,7 +323,8 @@ impl Outages {
         let same_name = self.same_name(name, now);
         if status.is_up {
             let cause = same_name.or_else(|| failure(&|_| outages > 0));
-            return Health { cause, last_worked: None, outages };
+            let version = record.open.as_ref().and_then(|open| open.run.version.clone());
+            return Health { cause, last_worked: None, outages, version };
         }
         // In a large cluster, a member also works without a connection to this node.
         let last_worked = match is_sparse {
@@ -327,7 +337,7 @@ impl Outages {
                 failure(&|at| Some(at) >= record.connected_at && !(is_sparse && at < status.since))
             })
             .or((is_sparse && status.member.is_down).then_some(Cause::Reported));
-        Health { cause, last_worked, outages }
+        Health { cause, last_worked, outages, version: None }
     }
 }
 

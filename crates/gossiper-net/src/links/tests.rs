@@ -2,18 +2,19 @@
 
 use std::net::Ipv4Addr;
 
-use gossiper_core::{Frame, Payload, RumorId, StreamDigest};
+use gossiper_core::{Frame, Payload, RumorId};
 use gossiper_member::cluster::links::{Event, IDLE_TIMEOUT};
-use gossiper_member::format::greeting::Greeting;
+use gossiper_member::format::greeting::{Greeting, RELEASE};
 use gossiper_member::model::memory_limit::MemoryLimit;
 use iroh::dns::DnsResolver;
 use iroh::endpoint::{PortmapperConfig, QuicTransportConfig, SendStream, presets};
 use iroh::{EndpointAddr, NetReportConfig, RelayMode, SecretKey};
 use tracing::Level;
 
-use super::packets::{Read, read_greeting};
+use super::cause::Cause;
+use super::packets::read_greeting;
 use super::*;
-use crate::codec::{ALPN, Decoder};
+use crate::codec::ALPN;
 use crate::record::Record;
 use crate::testing::{Logged, PATIENCE, secret, until};
 
@@ -220,22 +221,24 @@ async fn megabytes_can_be_in_flight_from_a_member() {
 
 /// Connects to a node by hand, and says that it is `name`.
 async fn greet(node: &Node, key: SecretKey, name: &str) -> (Endpoint, Connection, SendStream) {
+    greet_with(node, key, name, |_| ()).await
+}
+
+/// The same with a greeting that `change` has edited.
+async fn greet_with(
+    node: &Node,
+    key: SecretKey,
+    name: &str,
+    change: impl FnOnce(&mut Greeting),
+) -> (Endpoint, Connection, SendStream) {
     let endpoint = endpoint(key).await;
     let to = EndpointAddr::new(node.endpoint.id()).with_ip_addr(node.endpoint.bound_sockets()[0]);
     let connection = endpoint.connect(to, ALPN).await.unwrap();
     let member = Member::new(name.into(), NodeId(9), to_key(&endpoint.id()), Vec::new());
     let mut stream = connection.open_uni().await.unwrap();
-    let greeting = Greeting {
-        zones: 0,
-        incarnation: 1,
-        member,
-        format: 0,
-        known: 0,
-        sparse: None,
-        identity: None,
-        proofs: Vec::new(),
-        takes_shortcuts: false,
-    };
+    let mut greeting =
+        links::Links::new(member, 1, vec![], 1, Instant::now()).greeting(Instant::now());
+    change(&mut greeting);
     stream.write_all(&greeting.to_packet()).await.unwrap();
     (endpoint, connection, stream)
 }
@@ -469,45 +472,41 @@ async fn a_member_that_sends_garbage_loses_its_connection() {
 }
 
 #[tokio::test]
-async fn a_member_that_would_misread_messages_is_refused_and_learns_why() {
-    let (mut a, mut b) = pair().await;
-    let (_endpoint, connection, _stream) = greet(&a, secret().key_for("old"), "old").await;
-    a.expect(["known 9", "up 9"]).await;
-    b.expect(["known 9"]).await;
-    assert_eq!(a.links.outdated(1), ["old"]);
-    assert!(a.links.change(|links, now| links.require(1, now)));
-    a.expect(["down 9"]).await;
-    let reason = "closed by peer: your version of gossiper can't read the messages of this cluster";
-    assert!(connection.closed().await.to_string().starts_with(reason));
-    let (_endpoint, connection, _stream) = greet(&a, secret().key_for("old"), "old").await;
-    assert!(connection.closed().await.to_string().starts_with(reason));
-    // The other one announces that it can read them.
-    a.says(5, 2);
-    b.expect(["5 from 1"]).await;
+async fn a_node_that_is_too_old_is_refused_and_both_sides_say_what_to_do() {
+    let (logged, _guard) = Logged::at(Level::WARN);
+    let a = start("a", 1, 1).await;
+    // Version 0.11.0 sends neither of these fields.
+    let of_0_11 = |it: &mut Greeting| (it.takes_shortcuts, it.release) = (false, None);
+    for _attempt in 0..2 {
+        let (_endpoint, connection, _stream) =
+            greet_with(&a, secret().key_for("old"), "old", of_0_11).await;
+        let error = connection.closed().await;
+        assert_eq!(Cause::of_close(&error), Some(Cause::LocalOutdated));
+        assert!(error.to_string().contains(&format!("upgrade it to {RELEASE}")), "{error}");
+    }
+    assert_eq!(a.links.members().len(), 1);
+    let lines = logged.lines();
+    let advises =
+        |line: &&String| line.starts_with("old can't join") && line.contains("upgrade it");
+    assert_eq!(lines.iter().filter(advises).count(), 1, "{lines:?}");
 }
 
 #[tokio::test]
-async fn a_member_of_the_first_release_gets_short_digests() {
-    let mut a = start("a", 1, 1).await;
-    let (_endpoint, connection, _stream) = greet(&a, secret().key_for("old"), "old").await;
-    a.expect(["known 9", "up 9"]).await;
-    assert!(!a.links.send(NodeId(9), Packet::Copies(Vec::new())));
-    let beyond = (1..=1_000).map(|number| (number * 2, number * 2)).collect();
-    let digest = StreamDigest { origin: NodeId(1), incarnation: 1, upto: 0, beyond };
-    let frame = Frame { streams: Some(vec![digest]), ..Frame::default() };
-    assert!(a.links.send(NodeId(9), Packet::Frame { frame, records: vec![] }));
-    let received = async {
-        let (_, mut packets) = read_greeting(connection.accept_uni().await.unwrap()).await.unwrap();
-        let mut decoder = Decoder::default();
-        loop {
-            let Read::Packet(bytes) = packets.read().await.unwrap() else { continue };
-            if let Some(Packet::Frame { frame, .. }) = decoder.decode(bytes).unwrap() {
-                return frame.streams.unwrap().remove(0).beyond;
-            }
-        }
-    };
-    let beyond = timeout(PATIENCE, received).await.unwrap();
-    assert_eq!((beyond.len(), beyond[255]), (256, (512, 512)));
+async fn the_health_of_a_member_names_its_release_only_if_that_differs() {
+    for (release, shown) in [
+        (Some(RELEASE), None),
+        (Some("99.0.0"), Some("99.0.0")),
+        (Some("9\n\x1b[2J"), Some("9  [2J")),
+        (None, Some("0.13.0 or earlier")),
+    ] {
+        let mut a = start("a", 1, 1).await;
+        let change = |it: &mut Greeting| it.release = release.map(Into::into);
+        let _peer = greet_with(&a, secret().key_for("b"), "b", change).await;
+        a.expect(["known 9", "up 9"]).await;
+        let state = a.links.state();
+        let b = state.links.members().status().find(|it| it.member.name == "b").unwrap();
+        assert_eq!(state.outages.health(b, false, Instant::now()).version.as_deref(), shown);
+    }
 }
 
 #[tokio::test]

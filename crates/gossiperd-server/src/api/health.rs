@@ -14,7 +14,8 @@ pub(super) fn health(gossiper: &Gossiper) -> BTreeMap<String, Health> {
         let (reason, error) = health.cause.map(|it| (it.word().into(), it.to_string())).unzip();
         let last_worked_s = health.last_worked.map(|at| at.elapsed().as_secs());
         let outages = health.outages as u64;
-        (name, Health { error, last_worked_s, outages, reason, ..Health::default() })
+        let version = health.version.as_deref().map(Into::into);
+        (name, Health { error, last_worked_s, outages, reason, version, ..Health::default() })
     });
     others.chain([(gossiper.name().into(), own(gossiper))]).collect()
 }

@@ -25,9 +25,10 @@ use crate::origins::Origin;
 use crate::refusal::Refusal;
 use crate::starting;
 
-/// Tells clients which parameters and headers they may send. Version 0.4 has no such list.
+/// Tells clients which parameters and headers they may send.
 const FEATURES: HeaderValue =
     HeaderValue::from_static("status, conditions, history, prefix, resume, renewals");
+const VERSION: HeaderValue = HeaderValue::from_static(env!("CARGO_PKG_VERSION"));
 
 /// The response to a request, once it is ready.
 pub(crate) type Answer = BoxFuture<'static, Result<Response, Refusal>>;
@@ -119,6 +120,7 @@ fn complete(connection: &Connection, asked: Asked, mut response: Response) -> Re
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if is_api {
         headers.insert(const { HeaderName::from_static("gossiper-features") }, FEATURES);
+        headers.insert(const { HeaderName::from_static("gossiper-version") }, VERSION);
     }
     if status == StatusCode::SERVICE_UNAVAILABLE {
         headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));

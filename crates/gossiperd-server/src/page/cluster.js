@@ -96,6 +96,7 @@ function showVerdict(me, members) {
     heir && `${heir.name} has taken over from ${members[0].name} as the ${rootWord()}.`,
     down.length && "Nodes catch up when they are back.",
     old.length && `${subject(old, "runs", "run")} a version that is too old to say more.`,
+    ...[...Map.groupBy(members.filter((it) => it.version), (it) => it.version)].map(([version, who]) => `${subject(who, "runs", "run")} another version: ${version}.`),
     `You are connected to ${me}${cluster.get(me)?.zone ? ` in zone ${cluster.get(me).zone}` : ""}.`,
     isAlone && "It reaches no other node, so it may be partitioned, with stale values.",
   ];

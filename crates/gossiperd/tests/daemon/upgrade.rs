@@ -5,6 +5,7 @@
 mod interface;
 mod load;
 mod round_trip;
+mod versions;
 
 const NODES: usize = 3;
 

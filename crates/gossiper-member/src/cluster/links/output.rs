@@ -61,7 +61,7 @@ pub enum Output {
     },
 }
 
-/// Why a connection is closed. The number is part of the protocol.
+/// Why a connection is closed. The number is part of the protocol, and 5 is retired.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reason {
     /// It isn't needed anymore.
@@ -72,10 +72,8 @@ pub enum Reason {
     Replaced = 2,
     /// Another node has the same name.
     SameName = 3,
-    /// The other node can't read the cluster's messages.
+    /// The other node's release is too old.
     Outdated = 4,
-    /// The other node needs a full mesh, and the cluster is too large for that.
-    TooLarge = 5,
     /// This node can't store messages, so it counts as down.
     NotStoring = 6,
     /// The two nodes have the data of different clusters.
@@ -87,12 +85,10 @@ impl Reason {
     #[must_use]
     pub fn words(self) -> &'static str {
         match self {
-            Self::Outdated => {
-                "your version of gossiper can't read the messages of this cluster: upgrade it"
-            }
-            Self::TooLarge => {
-                "this cluster has too many members for your version of gossiper: upgrade it"
-            }
+            Self::Outdated => concat!(
+                "your version of gossiper is too old for this cluster: upgrade it to ",
+                env!("CARGO_PKG_VERSION")
+            ),
             Self::SameName => "two nodes have your name, and the other one is connected",
             Self::NotStoring => "the node can't store messages, and is down until it can",
             Self::Foreign => "the two nodes have the data of different clusters",

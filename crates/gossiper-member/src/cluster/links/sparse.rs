@@ -23,8 +23,6 @@ use crate::model::random::hash;
 /// partition in which one side has grown, all give up the full mesh.
 pub(crate) const MESH_UPTO: usize = 64;
 const SPARSE_ABOVE: usize = 80;
-/// A version that needs a full mesh can't join a cluster that has this many members.
-pub(super) const OLD_MESH_MAX: usize = 100;
 /// How many children an inner node has. A message then takes at most four hops among 1,641 members.
 const CHILDREN: usize = 40;
 /// The rings of all members. The next number is that of the ring within a zone.

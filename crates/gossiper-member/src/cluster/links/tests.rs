@@ -308,27 +308,19 @@ fn nobody_dials_a_member_that_has_left() {
 }
 
 #[test]
-fn a_member_that_would_misread_messages_is_refused() {
-    let mut cluster = Cluster::new();
-    let a = cluster.start("a", 1, 1, &[]);
-    let old = Greeting {
-        incarnation: 1,
-        member: member("old", 9),
-        format: 0,
-        known: 0,
-        sparse: None,
-        zones: 0,
-        identity: None,
-        proofs: Vec::new(),
-        takes_shortcuts: false,
-    };
-    let now = cluster.now;
-    let node = &mut cluster.nodes[a];
-    assert_eq!(node.connected(7, old.clone(), false, now), Ok(NodeId(9)));
-    assert_eq!(node.outdated(1), ["old"]);
-    assert!(node.require(1, now));
-    assert!(node.outputs().contains(&Output::Close { connection: 7, reason: Reason::Outdated }));
-    assert_eq!(node.connected(8, old, false, now), Err(Reason::Outdated));
+fn a_node_that_is_too_old_is_refused_and_does_not_become_a_member() {
+    let now = Instant::now();
+    // These are the greetings of 0.1.0, 0.4.0, 0.11.0, and 0.13.0, and that of a later release.
+    for (format, takes_shortcuts, is_refused) in
+        [(0, false, true), (3, false, true), (6, false, true), (6, true, false), (7, true, false)]
+    {
+        let mut node = Links::new(member("a", 1), 1, Vec::new(), 1, now);
+        let (member, release) = (member("b", 9), None);
+        let greeting = Greeting { member, format, takes_shortcuts, release, ..node.greeting(now) };
+        let expected = if is_refused { Err(Reason::Outdated) } else { Ok(NodeId(9)) };
+        assert_eq!(node.connected(7, greeting, false, now), expected, "format {format}");
+        assert_eq!(node.members().contains(NodeId(9)), !is_refused);
+    }
 }
 
 #[test]
@@ -514,23 +506,6 @@ fn members_that_hear_of_a_join_and_a_departure_in_different_orders_agree_on_the_
     cluster.run(SOON);
     let shapes = cluster.nodes.iter().map(|node| (node.members.count(), node.is_sparse()));
     assert_eq!(Vec::from_iter(shapes), [(80, true); 6]);
-}
-
-#[test]
-fn a_version_that_needs_a_full_mesh_stays_in_a_large_cluster_but_can_not_join_it() {
-    let now = Instant::now();
-    let stored = (2..=100).map(|number| member(&format!("n{number}"), number)).collect();
-    let mut node = Links::new(member("n1", 1), 1, stored, 1, now);
-    let [known, new] = [member("n7", 7), member("new", 101)].map(|member| Greeting {
-        member,
-        format: 2,
-        sparse: None,
-        ..node.greeting(now)
-    });
-    assert_eq!(node.connected(1, new, false, now), Err(Reason::TooLarge));
-    assert_eq!(node.connected(2, known, false, now), Ok(NodeId(7)));
-    node.wake_up(now + SOON);
-    assert_eq!(node.connection_to(NodeId(7)), Some(2));
 }
 
 #[test]

@@ -60,7 +60,7 @@ impl Story {
 }
 
 fn run(incarnation: u64) -> Run {
-    Run { incarnation, address: format!("host-{incarnation}").into() }
+    Run { incarnation, address: format!("host-{incarnation}").into(), version: None }
 }
 
 #[test]
@@ -72,7 +72,8 @@ fn connections_that_are_refused_at_once_have_never_worked() {
         story.connect(1, second);
         story.close(second, cause.clone(), second);
     }
-    let expected = Health { cause: Some(cause), last_worked: Some(story.at(60)), outages: 0 };
+    let expected =
+        Health { cause: Some(cause), last_worked: Some(story.at(60)), outages: 0, version: None };
     assert_eq!(story.health(false, 780), expected);
 }
 
@@ -84,7 +85,8 @@ fn a_member_that_is_back_shows_its_outages_for_ten_minutes() {
         story.close(second, Cause::NoAnswer, second + 30);
     }
     story.connect(1, 180);
-    let expected = Health { cause: Some(Cause::NoAnswer), last_worked: None, outages: 3 };
+    let expected =
+        Health { cause: Some(Cause::NoAnswer), last_worked: None, outages: 3, version: None };
     assert_eq!(story.health(true, 200), expected);
     assert_eq!(story.health(true, 750), Health::default());
 }
@@ -181,7 +183,7 @@ fn a_large_cluster_passes_on_what_other_members_report() {
     let last_worked = Some(story.at(4_999));
     assert_eq!(story.health(false, 5_000), Health { last_worked, ..Health::default() });
     story.member.is_down = true;
-    let expected = Health { cause: Some(Cause::Reported), last_worked, outages: 0 };
+    let expected = Health { cause: Some(Cause::Reported), last_worked, outages: 0, version: None };
     assert_eq!(story.health(false, 5_000), expected);
 }
 

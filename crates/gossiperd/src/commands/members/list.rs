@@ -37,8 +37,11 @@ impl Row {
 
     /// Describes the member's present or recent trouble.
     fn trouble(&self, format: Format) -> Option<String> {
-        let Health { error, last_worked_s, outages, .. } = &self.member.health;
-        let mut facts = Vec::new();
+        let Health { error, last_worked_s, outages, version, .. } = &self.member.health;
+        let mut facts =
+            Vec::from_iter(version.iter().map(|it| {
+                format!("runs version {}", escape::chosen(it.as_bytes(), char::is_control))
+            }));
         if !self.member.connected {
             // Nodes up to version 0.7 say neither.
             facts.extend(match last_worked_s {

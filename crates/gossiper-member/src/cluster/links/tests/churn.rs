@@ -16,7 +16,6 @@ enum Operation {
     Crash,
     Move,
     Visit,
-    Require,
     WaitADay,
 }
 
@@ -40,23 +39,21 @@ enum Change {
     Folder,
     Address,
     Zone,
-    Release,
     Nothing,
 }
 
-const OPERATIONS: [Operation; 9] = {
+const OPERATIONS: [Operation; 8] = {
     use Operation::*;
-    [Join, Join, Leave, Crash, Crash, Move, Visit, Require, WaitADay]
+    [Join, Join, Leave, Crash, Crash, Move, Visit, WaitADay]
 };
 
-const FAULTS: [Fault; 14] = {
+const FAULTS: [Fault; 13] = {
     use Fault::*;
     [
         Stop,
         Restart(Change::Folder),
         Restart(Change::Address),
         Restart(Change::Zone),
-        Restart(Change::Release),
         Restart(Change::Nothing),
         Split,
         Reunite,
@@ -72,8 +69,6 @@ const FAULTS: [Fault; 14] = {
 struct Churn {
     network: Network,
     has_zones: bool,
-    /// The lowest format that hosts may still have.
-    oldest_format: u64,
     /// The last number of a member.
     number: u64,
     /// The names that the cluster had a reason to take off its list.
@@ -122,7 +117,7 @@ impl Churn {
             let is_down = is_sparse && self.below(10) > 0;
             list.push(Member { is_down, ..self.settings(1_000 + at) });
         }
-        let folder = Folder { list: members::encode(&list).into(), is_sparse, required: 0 };
+        let folder = Folder { list: members::encode(&list).into(), is_sparse };
         for at in 0..running {
             self.network.hosts[at].folder = folder.clone();
             self.network.start(at);
@@ -138,16 +133,6 @@ impl Churn {
         loop {
             guard.step();
             let connections = network.connections;
-            // A release from before sparse clusters dials all members.
-            for at in network.running() {
-                let (host, links) = (&network.hosts[at], network.hosts[at].links());
-                if host.format < SPARSE && links.shape() != Shape::Mesh && links.is_storing() {
-                    let others = links.members().others().filter(|it| !links.is_connected(it.key));
-                    for other in Vec::from_iter(others.cloned()) {
-                        network.dial(at, other.key, other.addresses);
-                    }
-                }
-            }
             network.run(IDLE_TIMEOUT + SECOND);
             let outcome = match network.connections - connections {
                 0 => rules::check_settled(network),
@@ -214,7 +199,6 @@ impl Churn {
                     assert!(self.network.hosts[at].wire_to(other).is_some(), "it visits");
                 }
             }
-            Operation::Require => self.require(&group),
             Operation::WaitADay => self.wait_a_day(),
         }
     }
@@ -226,9 +210,7 @@ impl Churn {
         self.network.run(SECOND);
         let [own, theirs] = [new, seed].map(|at| self.network.hosts[at].links());
         assert!(theirs.members().contains(own.members().me().number), "it has joined");
-        if self.network.hosts[seed].format >= SPARSE {
-            assert_eq!(own.shape() == Shape::Mesh, theirs.shape() == Shape::Mesh);
-        }
+        assert_eq!(own.shape() == Shape::Mesh, theirs.shape() == Shape::Mesh);
     }
 
     /// All see a crash once the connections time out. Only then can an operator remove the member.
@@ -245,31 +227,6 @@ impl Churn {
             self.network.call(other, |it, now| it.forget(&name, now));
             self.network.run(SOON);
             assert_eq!(self.views(others, &name), [None].into(), "it was forgotten");
-        }
-    }
-
-    /// The cluster gets a message in a later format. Members that can't read it are out until their upgrade.
-    fn require(&mut self, group: &[usize]) {
-        let format = (self.oldest_format + 1 + self.below(3) as u64).min(FORMAT);
-        let network = &mut self.network;
-        for &at in group {
-            let host = &mut network.hosts[at];
-            if host.format >= format {
-                let is_new = mem::replace(&mut host.folder.required, format) < format;
-                assert_eq!(network.call(at, |it, now| it.require(format, now)), is_new);
-                assert!(network.hosts[at].wires.values().all(|it| it.greeting.format >= format));
-            }
-        }
-        network.stop(group[0], Duration::ZERO);
-        network.start(group[0]);
-        network.run(SOON);
-        self.oldest_format = format;
-        for at in 0..network.hosts.len() {
-            if network.hosts[at].format < format {
-                network.stop(at, Duration::ZERO);
-                network.hosts[at].format = FORMAT;
-                network.start(at);
-            }
         }
     }
 
@@ -343,7 +300,6 @@ impl Churn {
     /// Changes one thing about a stopped node, or nothing.
     fn reconfigure(&mut self, at: usize, change: Change) {
         let (new, seed) = (self.settings(at), self.below(self.network.hosts.len()));
-        let format = self.oldest_format + self.below(8) as u64;
         let host = &mut self.network.hosts[at];
         match change {
             Change::Folder => {
@@ -352,7 +308,6 @@ impl Churn {
             }
             Change::Address => host.me.addresses = new.addresses,
             Change::Zone => host.me.placement = new.placement,
-            Change::Release => host.format = format.min(FORMAT),
             Change::Nothing => {}
         }
     }
@@ -368,7 +323,7 @@ impl Churn {
         Identity::from_note(note).unwrap().put_in_note(&mut list);
         self.removable.insert(old.me.name.clone());
         let is_sparse = old.links().shape() != Shape::Mesh;
-        self.network.hosts[copy].folder = Folder { list: list.into(), is_sparse, required: 0 };
+        self.network.hosts[copy].folder = Folder { list: list.into(), is_sparse };
         self.network.start(copy);
     }
 
@@ -409,7 +364,6 @@ fn churn(seeds: impl IntoIterator<Item = u64>, rounds: usize, begin: impl Fn(&mu
         let mut churn = Churn {
             network: Network::new(seed),
             has_zones: seed % 3 > 0,
-            oldest_format: 0,
             number: 0,
             removable: BTreeSet::new(),
         };

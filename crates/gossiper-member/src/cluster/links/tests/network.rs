@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 use super::rules::Told;
 use super::*;
-use crate::format::zone::Placement;
 
 /// The secret that all hosts have.
 pub(super) const SECRET: Fingerprint = Fingerprint(0);
@@ -22,15 +21,12 @@ pub(super) struct Wire {
 pub(super) struct Folder {
     pub(super) list: Bytes,
     pub(super) is_sparse: bool,
-    pub(super) required: u64,
 }
 
 /// A machine. Others reach it at the address in its record, and by its name.
 pub(super) struct Host {
     /// Its settings, as a first record.
     pub(super) me: Member,
-    /// A lower format stands for an earlier release.
-    pub(super) format: u64,
     /// The host that it joins.
     pub(super) seed: Option<usize>,
     /// Hosts on different sides can't reach each other.
@@ -53,27 +49,6 @@ impl Host {
 
     pub(super) fn wire_to(&self, peer: usize) -> Option<&Wire> {
         self.wires.values().find(|wire| wire.peer == peer)
-    }
-
-    /// The record as this host's release stores and sends it.
-    pub(super) fn understood(&self, record: Member) -> Member {
-        if self.format < ZONES {
-            Member { placement: Placement::default(), ..record }
-        } else {
-            record
-        }
-    }
-
-    fn greeting(&self, now: Instant) -> Greeting {
-        let greeting = self.links().greeting(now);
-        let knows_sparse = self.format >= SPARSE;
-        Greeting {
-            format: self.format,
-            known: if knows_sparse { greeting.known } else { 0 },
-            sparse: greeting.sparse.filter(|_| knows_sparse),
-            takes_shortcuts: greeting.takes_shortcuts && self.format == FORMAT,
-            ..greeting
-        }
     }
 
     /// Passes the events on, and checks them.
@@ -135,7 +110,6 @@ impl Network {
     pub(super) fn add(&mut self, me: Member, seed: Option<usize>) -> usize {
         self.hosts.push(Host {
             me,
-            format: FORMAT,
             seed,
             side: seed.map_or(0, |seed| self.hosts[seed].side),
             folder: Folder::default(),
@@ -165,16 +139,15 @@ impl Network {
     pub(super) fn start(&mut self, at: usize) {
         let seed = self.hosts[at].seed.map(|seed| self.hosts[seed].me.clone());
         let (host, time) = (&mut self.hosts[at], self.now);
-        let Folder { list, is_sparse, required } = host.folder.clone();
+        let Folder { list, is_sparse } = host.folder.clone();
         let (stored, absences) = members::decode(list.clone()).unwrap();
-        let stored = Vec::from_iter(stored.into_iter().map(|it| host.understood(it)));
         host.incarnation += 1;
-        let (me, random) = (host.understood(host.me.clone()), self.random.bits().into());
+        let (me, random) = (host.me.clone(), self.random.bits().into());
         let mut links = Links::new(me, host.incarnation, stored, random, time);
         let identity = Identity::from_note(list).unwrap_or_default();
         links.set_cluster(members::Cluster::new(identity, false, false, Clock::start(None, now())));
         links.set_secrets(vec![SECRET], time);
-        links.resume(&absences, is_sparse, required, time);
+        links.resume(&absences, is_sparse, 0, time);
         if (65..=80).contains(&links.members().count()) {
             assert_eq!(links.shape() != Shape::Mesh, is_sparse, "a restart changes the shape");
         }
@@ -244,8 +217,6 @@ impl Network {
                         self.send(wire.peer, connection, Step::Closed(connection));
                     }
                 }
-                // Earlier releases need all connections, and don't know this packet.
-                Output::Need { .. } if self.hosts[at].format < SPARSE => {}
                 Output::Tell { to, .. } | Output::Need { to, .. } | Output::Identity { to, .. } => {
                     let host = &mut self.hosts[at];
                     let Some(id) = host.links().connection_to(to) else { continue };
@@ -274,9 +245,9 @@ impl Network {
         }
     }
 
-    pub(super) fn dial(&mut self, at: usize, key: Key, hosts: Vec<String>) {
+    fn dial(&mut self, at: usize, key: Key, hosts: Vec<String>) {
         self.hosts[at].dialed.insert(key);
-        let greeting = self.hosts[at].greeting(self.now);
+        let greeting = self.hosts[at].links().greeting(self.now);
         self.schedule(at, self.latency, Step::Arrive(key, hosts, greeting));
     }
 
@@ -289,12 +260,9 @@ impl Network {
     /// Offers a node a connection.
     fn connect(&mut self, at: usize, id: usize, wire: Wire, is_dialer: bool) -> Result<(), Reason> {
         let host = &mut self.hosts[at];
-        let mut greeting = wire.greeting.clone();
-        greeting.member = host.understood(greeting.member);
         let links = host.links.as_mut().expect("the node runs");
-        let number = links.connected(id, greeting, is_dialer, self.now)?;
+        let number = links.connected(id, wire.greeting.clone(), is_dialer, self.now)?;
         assert_eq!(number, wire.greeting.member.number);
-        assert!(wire.greeting.format >= host.folder.required, "n{at} accepts an outdated peer");
         host.wires.insert(id, wire);
         Ok(())
     }
@@ -307,7 +275,7 @@ impl Network {
         let Some(to) = to.filter(|&to| self.reaches(from, to)) else {
             return self.schedule(from, self.timeout, Step::Fail(key));
         };
-        let (id, answer) = (self.scheduled, self.hosts[to].greeting(self.now));
+        let (id, answer) = (self.scheduled, self.hosts[to].links().greeting(self.now));
         let answer = Step::Answer(id, Wire { peer: to, greeting: answer, is_needed: true });
         match self.connect(to, id, Wire { peer: from, greeting, is_needed: true }, false) {
             Ok(()) => {
@@ -357,10 +325,9 @@ impl Network {
         let Some(from) = host.wires.get(&id).map(|it| it.greeting.member.number) else { return };
         match packet {
             Output::Tell { members, .. } => {
-                let members = members.into_iter().map(|it| host.understood(it)).collect();
                 assert_eq!(self.call(at, |it, now| it.learn(from, members, now)), 0, "refused");
             }
-            Output::Need { is_needed, .. } if host.format >= SPARSE => {
+            Output::Need { is_needed, .. } => {
                 self.call(at, |it, now| it.on_need(from, is_needed, now));
             }
             Output::Identity { identity, .. } => {

@@ -145,9 +145,9 @@ pub(super) fn groups(network: &Network) -> Vec<Vec<usize>> {
 pub(super) fn check_settled(network: &Network) -> Result<(), String> {
     for group in groups(network) {
         let hosts = BTreeMap::from_iter(group.iter().map(|&at| (at, &network.hosts[at])));
-        let newest = hosts.values().max_by_key(|host| host.format).expect("a group has a node");
+        let first = hosts.values().next().expect("a group has a node");
         for (&at, host) in &hosts {
-            check_list(host, newest, &hosts)
+            check_list(host, first, &hosts)
                 .and_then(|()| check_connections(network, at, &hosts))
                 .and_then(|()| check_tree(at, &hosts))
                 .map_err(|complaint| format!("n{at} of {group:?} {complaint}"))?;
@@ -157,13 +157,12 @@ pub(super) fn check_settled(network: &Network) -> Result<(), String> {
 }
 
 /// All nodes of a group have the same list. It describes each of them, and says that only they are up.
-fn check_list(host: &Host, newest: &Host, group: &BTreeMap<usize, &Host>) -> Result<(), String> {
-    let (members, theirs) = (host.links().members(), newest.links().members());
+fn check_list(host: &Host, first: &Host, group: &BTreeMap<usize, &Host>) -> Result<(), String> {
+    let (members, theirs) = (host.links().members(), first.links().members());
     for other in group.values() {
         let (record, me) = (members.get(&other.me.name), &other.me);
-        let zone = me.zone().filter(|_| host.format.min(other.format) >= ZONES);
         let is_right = |it: &Member| {
-            (it.number, &it.addresses, it.zone()) == (me.number, &me.addresses, zone)
+            (it.number, &it.addresses, it.zone()) == (me.number, &me.addresses, me.zone())
                 && !it.has_left
                 && !it.is_down
         };
@@ -172,18 +171,14 @@ fn check_list(host: &Host, newest: &Host, group: &BTreeMap<usize, &Host>) -> Res
     ensure!(members.count() == theirs.count(), "lists {} of {}", members.count(), theirs.count());
     for (own, other) in members.status().zip(theirs.status()) {
         let (own, other) = (own.member, other.member);
-        ensure!(
-            own == other || *own == host.understood(other.clone()),
-            "has {own:?}, not {other:?}"
-        );
+        ensure!(own == other, "has {own:?}, not {other:?}");
     }
     let up = BTreeSet::from_iter(members.status().filter(|it| it.is_up).map(|it| it.member.number));
     ensure!(up == group.values().map(|it| it.me.number).collect(), "says that {up:?} are up");
     ensure!(members.settled_secrets().eq(theirs.settled_secrets()), "has another identity");
-    let is_upgraded = group.values().all(|it| it.format >= ZONES);
     let has_zones = members.status().any(|it| it.member.zone().is_some());
     let zoning = members.zoning();
-    ensure!((zoning == Zoning::Active) == (has_zones && is_upgraded), "has the zoning {zoning:?}");
+    ensure!((zoning == Zoning::Active) == has_zones, "has the zoning {zoning:?}");
     Ok(())
 }
 
@@ -195,7 +190,7 @@ fn check_connections(
     group: &BTreeMap<usize, &Host>,
 ) -> Result<(), String> {
     let (host, links) = (group[&at], group[&at].links());
-    let (is_mesh, mut outdated) = (links.shape() == Shape::Mesh, BTreeSet::new());
+    let is_mesh = links.shape() == Shape::Mesh;
     for (id, wire) in &host.wires {
         let other_end = group.get(&wire.peer).and_then(|peer| peer.wires.get(id));
         let is_needed = other_end.is_some_and(|end| end.is_needed || wire.is_needed);
@@ -205,14 +200,8 @@ fn check_connections(
             wire.peer
         );
         let is_spare_there = other_end.is_some_and(|end| !end.is_needed);
-        ensure!(
-            !is_mesh || !is_spare_there || host.format < SPARSE,
-            "keeps a full mesh although n{} doesn't",
-            wire.peer
-        );
-        outdated.extend((wire.greeting.format < FORMAT).then(|| wire.greeting.member.name.clone()));
+        ensure!(!is_mesh || !is_spare_there, "keeps a full mesh although n{} doesn't", wire.peer);
     }
-    ensure!(BTreeSet::from_iter(links.outdated(FORMAT)) == outdated, "misjudges releases");
     let calls_as = host.wires.is_empty().then_some(host.incarnation);
     ensure!(links.calling_incarnation() == calls_as, "calls with the wrong incarnation");
     let connected = links.members().status().filter(|it| it.is_connected);
@@ -248,30 +237,29 @@ fn check_tree(at: usize, group: &BTreeMap<usize, &Host>) -> Result<(), String> {
         return Ok(());
     };
     ensure!(members.count() > 64, "has no full mesh of {}", members.count());
-    // An earlier release has no uplink, and that of a node without peers means nothing.
-    if host.format < SPARSE || group.len() == 1 {
+    // The uplink of a node without peers means nothing.
+    if group.len() == 1 {
         return Ok(());
     }
     let has_zones = members.zoning() == Zoning::Active;
-    let relays = Vec::from_iter(group.iter().filter(|(_, it)| it.format >= SPARSE));
     let is_before = |one: &Host, other: &Host| {
         one.me.number < other.me.number && (!has_zones || one.me.zone() == other.me.zone())
     };
-    let is_root = |host: &Host| !relays.iter().any(|(_, other)| is_before(other, host));
+    let is_root = |host: &Host| !group.values().any(|other| is_before(other, host));
     if is_root(host) {
         ensure!(uplink.is_none(), "is a root with the uplink {uplink:?}");
-        for &(&peer, _) in relays.iter().filter(|(peer, it)| **peer != at && is_root(it)) {
+        for (&peer, _) in group.iter().filter(|(peer, it)| **peer != at && is_root(it)) {
             ensure!(host.wire_to(peer).is_some(), "has no connection to the border n{peer}");
         }
     } else {
-        let uplink = relays.iter().find(|(_, it)| Some(it.me.number) == uplink);
+        let uplink = group.iter().find(|(_, it)| Some(it.me.number) == uplink);
         let is_fine =
-            uplink.is_some_and(|(peer, it)| is_before(it, host) && host.wire_to(**peer).is_some());
+            uplink.is_some_and(|(&peer, it)| is_before(it, host) && host.wire_to(peer).is_some());
         ensure!(is_fine, "has the shape {:?}", host.links().shape());
     }
-    let needed = host.wires.values().filter(|it| it.is_needed && it.greeting.format >= SPARSE);
+    let needed = host.wires.values().filter(|it| it.is_needed);
     ensure!(needed.clone().count() <= 8, "needs {} connections", needed.count());
-    let mut watchers = relays.iter().filter_map(|(_, it)| it.wire_to(at));
-    ensure!(relays.len() == 1 || watchers.any(|it| it.is_needed), "is watched by no peer");
+    let mut watchers = group.values().filter_map(|it| it.wire_to(at));
+    ensure!(watchers.any(|it| it.is_needed), "is watched by no peer");
     Ok(())
 }
