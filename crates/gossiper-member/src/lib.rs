@@ -109,7 +109,7 @@
 //! - **Work follows the question.** Nothing walks all topics or all keys under the log's lock. A tick looks only
 //!   at the topics that have changed or are due, so a rule that depends on time must also say when it is due.
 //! - **Released formats stay readable.** Add tags, packets, and notes that older versions skip.
-//! - **Released types stay as they are.** `gossiper-net` exports [`Retention`](model::retention::Retention), so
+//! - **Documented types stay as they are.** `gossiper-net` exports [`Retention`](model::retention::Retention), so
 //!   a new setting goes into [`Retentions`](model::retention::Retentions), and gets a method on the
 //!   `Builder` of `gossiper-net`.
 //!

@@ -20,7 +20,7 @@ use sha2::{Digest as _, Sha256};
 
 pub use self::census::CensusError;
 pub use crate::freezes::{Freeze, Freezes, Mark};
-use crate::record::{Lifetime, SKIPS_FIELDS, ShortLived, ShortLivedBatch, TOPIC_BYTES_MAX};
+use crate::record::{Lifetime, ShortLived, ShortLivedBatch, TOPIC_BYTES_MAX};
 use crate::{Author, Gossiper, PublishError, Receipt};
 
 mod census;
@@ -193,7 +193,7 @@ impl Pipeline {
         let records = mem::take(&mut self.records).into_records();
         let received = self.received.take().expect("the first message has set it");
         let input = |publisher| Input::PublishAll { records, received, publisher };
-        self.gossiper.request(SKIPS_FIELDS, input, space.ok())
+        self.gossiper.request(input, space.ok())
     }
 }
 

@@ -54,9 +54,6 @@ impl fmt::Display for Author {
 
 impl Topic {
     /// Returns the same topic, whose messages and changes record this [author](crate::Message::author).
-    ///
-    /// A message without a key leaves the author out until the node has seen that no member is older than
-    /// version 0.3.
     #[must_use]
     pub fn by(&self, author: Author) -> Self {
         Self { author: Some(author), ..self.clone() }

@@ -26,7 +26,6 @@ pub(crate) const OLD_DATABASE: &str = "old.sqlite";
 /// without messages.
 const NOTICE: &str = "This folder belongs to gossiper 0.2 or a later version.
 Its messages are in the folder \"log\". Earlier versions can't read them.
-To go back to 0.1, move this folder away, and let the node join its cluster with an empty one.
 Don't delete this folder: it may have the only copy of a message.
 ";
 /// Later versions may change the rest.

@@ -10,11 +10,9 @@ use std::{fmt, io};
 
 use futures_core::Stream;
 use gossiper_member::format::bookmark;
-use gossiper_member::format::meaning::MEANINGS;
 use gossiper_member::log::{self, Known, MergeKey, Watch, Yield};
 use gossiper_member::model::selection::{self, Selection};
 
-use crate::links::Links;
 use crate::reading::Reading;
 use crate::subscription::{Message, MessageId, ParseError, Position, Since};
 use crate::{Closed, Gossiper};
@@ -233,7 +231,6 @@ pub struct Follower {
     reading: Reading,
     /// At a node without values, a watcher of keys only begins when they are there.
     delayed: Option<Delayed>,
-    links: Links,
     /// Why the last update has removed a key.
     ending: Option<Ending>,
 }
@@ -282,7 +279,7 @@ impl Gossiper {
                 values.await.map(|()| start())
             }) as Delayed);
         }
-        Follower { reading, delayed, links: self.0.links.clone(), ending: None }
+        Follower { reading, delayed, ending: None }
     }
 
     /// Whether a watcher has values that can't come from this node's log. That shows that there was a cluster
@@ -306,13 +303,9 @@ impl Follower {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
 
-    /// Where to go on with the next event, at any node. While members of version 0.2 or earlier are
-    /// connected, only this node accepts it.
+    /// Where to go on with the next event, at any node.
     pub fn bookmark(&mut self) -> Bookmark {
-        match self.links.outdated(MEANINGS).is_empty() {
-            true => Bookmark(self.reading.cursor.bookmark()),
-            false => self.position().into(),
-        }
+        Bookmark(self.reading.cursor.bookmark())
     }
 
     /// Why the key has no value any more, if the last update was [`Update::Removed`].
@@ -367,8 +360,7 @@ impl Follower {
     #[must_use]
     pub fn fork(&self) -> Self {
         assert!(self.delayed.is_none(), "a follower that waits for values can't be copied");
-        let (reading, links) = (self.reading.fork(), self.links.clone());
-        Self { reading, delayed: None, links, ending: self.ending }
+        Self { reading: self.reading.fork(), delayed: None, ending: self.ending }
     }
 
     /// Whether the follower is still skipping messages that it has already read at another node. While this

@@ -2,18 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use futures_util::{StreamExt as _, stream};
 use gossiper_core::NodeId;
-use gossiper_member::format::record::AUDITS;
 use gossiper_member::node::{Departure, HandOver, HandOverStep, Input};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::run::Command;
-use crate::{Closed, Gossiper, MemberStatus, MessageId};
-
-/// How many messages the node asks members of an earlier version about at a time.
-const QUESTIONS_MAX: usize = 256;
+use crate::{Closed, Gossiper};
 
 /// The reason why a node's messages may be lost if it leaves.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -60,9 +55,7 @@ impl Gossiper {
     /// A message is handed over if a connected member keeps it as durably as this node, or has removed it under
     /// retention settings that are no lower. An eviction for memory counts if the member's
     /// [room](crate::Builder::memory_room) was at most a twentieth smaller than this node's room and index, and this node
-    /// may evict the message, too. Eviction from a full volume, or by version 0.7.0, doesn't count. A member of version 0.5 or
-    /// earlier doesn't say whether it is leaving or has a disk. One of version 0.4.0 or earlier counts if it has received
-    /// as many messages as this node, and still has one of the oldest messages of each topic.
+    /// may evict the message, too. Eviction from a full volume doesn't count.
     ///
     /// # Errors
     ///
@@ -100,19 +93,10 @@ impl Gossiper {
         let mut hand_over =
             HandOver::new(self.0.log.clone(), departure.clone(), patience, Instant::now());
         loop {
-            let (new, old) = self.peers_by_version().await?;
-            let (mut peers, trips) =
-                (Vec::from_iter(new.iter().map(|it| it.number)), self.0.links.round_trips());
-            peers.sort_by_key(|peer| trips.get(peer).copied().unwrap_or(Duration::MAX));
-            let mut step = self.audit(&mut hand_over, peers).await?;
-            if matches!(step, HandOverStep::Retry(_) | HandOverStep::Stuck)
-                && !old.is_empty()
-                && timeout(patience, self.is_held_by_old(&old)).await.unwrap_or(Ok(false))?
-            {
-                step = hand_over.confirm();
-            }
-            let missing = hand_over.missing().filter(|_| old.is_empty());
-            *outcome = missing.map_or(HandOverError::Unconfirmed, HandOverError::Missing);
+            let peers = self.nearest_peers().await?;
+            let step = self.audit(&mut hand_over, peers).await?;
+            *outcome =
+                hand_over.missing().map_or(HandOverError::Unconfirmed, HandOverError::Missing);
             match step {
                 HandOverStep::Retry(pause) | HandOverStep::Recheck(pause) => sleep(pause).await,
                 HandOverStep::Done => return Ok(()),
@@ -122,23 +106,23 @@ impl Gossiper {
         }
     }
 
-    /// The peers that answer audits, and the others.
-    async fn peers_by_version(
-        &self,
-    ) -> Result<(Vec<MemberStatus>, Vec<MemberStatus>), HandOverError> {
+    /// The members that this node has a connection to, the nearest first.
+    async fn nearest_peers(&self) -> Result<Vec<NodeId>, HandOverError> {
         let peers = || {
             let members = self.members().into_iter();
-            Vec::from_iter(members.filter(|it| it.is_direct && it.name != self.name()))
+            let direct = members.filter(|it| it.is_direct && it.name != self.name());
+            Vec::from_iter(direct.map(|it| it.number))
         };
         if peers().is_empty() {
             // It may just have started.
             _ = timeout(HandOver::PATIENCE, self.catch_up()).await;
         }
-        let (peers, old) = (peers(), self.0.links.outdated(AUDITS));
+        let (mut peers, trips) = (peers(), self.0.links.round_trips());
         if peers.is_empty() {
             return Err(HandOverError::Alone);
         }
-        Ok(peers.into_iter().partition(|peer| !old.contains(&peer.name)))
+        peers.sort_by_key(|peer| trips.get(peer).copied().unwrap_or(Duration::MAX));
+        Ok(peers)
     }
 
     /// Asks the questions of one round. Returns the step that ends it.
@@ -155,21 +139,5 @@ impl Gossiper {
             step = hand_over.on_answer(answer.ok().and_then(Result::ok), Instant::now());
         }
         Ok(step)
-    }
-
-    async fn is_held_by_old(&self, peers: &[MemberStatus]) -> Result<bool, Closed> {
-        // Otherwise, messages that only a member has would make up for those that it lacks.
-        self.caught_up().await?;
-        let behind = self.members_behind().await?;
-        if !peers.iter().any(|peer| behind.contains(&(peer.name.clone(), 0))) {
-            return Ok(false);
-        }
-        let has_copy = |id| async move {
-            let reach = self.reach_of_write(MessageId(id), None, 2, 0, HandOver::ANSWERS_IN).await;
-            reach.at.iter().any(|name| name != self.name())
-        };
-        let answers =
-            stream::iter(self.0.log.samples()).map(has_copy).buffer_unordered(QUESTIONS_MAX);
-        Ok(answers.all(|has_copy| async move { has_copy }).await)
     }
 }

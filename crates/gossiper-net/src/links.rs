@@ -53,11 +53,6 @@ use crate::stats::Counters;
 /// How many unknown nodes may be at their greeting.
 const GREETINGS_MAX: usize = 256;
 
-/// How many ranges per stream a digest for a member of the first release may have. Such a member
-/// compares each gap with each of its own ranges, which takes seconds if both have thousands. It also
-/// sends no more itself.
-const FIRST_RELEASE_RANGES_MAX: usize = 256;
-
 /// This node.
 #[derive(Clone, Debug)]
 pub(crate) struct Me {
@@ -242,16 +237,9 @@ impl Links {
 
     /// Queues a packet for a peer. It never waits. Returns `false` if there is no connection, or if
     /// the peer reads too slowly; the core sends such messages again.
-    pub(crate) fn send(&self, to: NodeId, mut packet: Packet) -> bool {
+    pub(crate) fn send(&self, to: NodeId, packet: Packet) -> bool {
         let state = self.state();
         let Some(wire) = state.wire(to) else { return false };
-        // An older release may have replaced the peer while the copies waited for the disk.
-        if matches!(packet, Packet::Copies(_)) && !state.links.takes_shortcuts(to) {
-            return false;
-        }
-        if wire.format == 0 {
-            shorten_digest(&mut packet);
-        }
         let is_sent = wire.send(packet);
         self.0.stats.packets_dropped.add(u64::from(!is_sent));
         is_sent
@@ -283,14 +271,9 @@ impl Links {
         self.with_members(|members| members.status().filter(|member| member.is_up).count())
     }
 
-    /// The connected members that can't read messages in this format.
-    pub(crate) fn outdated(&self, format: u64) -> Vec<String> {
-        self.state().links.outdated(format)
-    }
-
-    /// Whether a member is this node, or a connected peer that reads packets in this format.
-    pub(crate) fn can_ask(&self, member: NodeId, format: u64) -> bool {
-        self.state().links.can_ask(member, format)
+    /// Whether a member is this node, or a connected peer.
+    pub(crate) fn can_ask(&self, member: NodeId) -> bool {
+        self.state().links.can_ask(member)
     }
 
     /// The name of the member that has or had this number, even if it has left.
@@ -430,12 +413,4 @@ impl State {
 
 fn close(connection: &Connection, reason: Reason) {
     connection.close(VarInt::from_u32(reason as u32), reason.words().as_bytes());
-}
-
-/// Leaves out ranges that a member of the first release would take too long to compare.
-fn shorten_digest(packet: &mut Packet) {
-    if let Packet::Frame { frame, .. } = packet {
-        let streams = frame.streams.iter_mut().flatten();
-        streams.for_each(|stream| stream.beyond.truncate(FIRST_RELEASE_RANGES_MAX));
-    }
 }

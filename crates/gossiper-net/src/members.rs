@@ -107,8 +107,7 @@ impl Gossiper {
 
     /// Estimates each member's lag, by asking how many of this node's messages the member lacks. If a
     /// member doesn't answer within two seconds, its lag includes all messages that this node has received
-    /// since the member's last answer, or else since this node's start. The result leaves out members of
-    /// version 0.2 or earlier, and in a large cluster the members without a
+    /// since the member's last answer, or else since this node's start. In a large cluster, the result leaves out the members without a
     /// [direct](MemberStatus::is_direct) connection.
     ///
     /// # Errors

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gossiper_core::NodeId;
 use gossiper_member::cluster::links::IDLE_TIMEOUT;
-use gossiper_member::format::survey::{Question, SURVEYS};
+use gossiper_member::format::survey::Question;
 use gossiper_member::node::{Answer, Input};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -36,7 +36,7 @@ pub enum Silence {
         /// How many messages this node has received since it may have died, up to 10,000.
         missed: u64,
     },
-    /// Its version doesn't know the question.
+    /// Its version doesn't know the question. A node no longer reports this, because such a member is refused, and counts as down.
     TooOld,
     /// It counts as up, but its answer didn't come in time.
     TimedOut,
@@ -96,8 +96,7 @@ impl Gossiper {
         question: Question,
         time: Duration,
     ) -> Result<Vec<Result<Answer, Silence>>, Closed> {
-        let too_old = self.0.links.outdated(SURVEYS);
-        let able = members.iter().filter(|it| it.is_connected && !too_old.contains(&it.name));
+        let able = members.iter().filter(|it| it.is_connected);
         let mut awaited: BTreeSet<NodeId> = able.map(|member| member.number).collect();
         let ((answers, mut arriving), (counts, missed)) =
             (mpsc::unbounded_channel(), oneshot::channel());
@@ -123,7 +122,6 @@ impl Gossiper {
             members.iter().enumerate().map(|(at, it)| match answers.remove(&it.number) {
                 Some(answer) => Ok(answer),
                 None if awaited.contains(&it.number) => Err(Silence::TimedOut),
-                None if it.is_connected => Err(Silence::TooOld),
                 None => Err(Silence::Down { missed: counts.get(at).copied().unwrap_or(0) }),
             });
         Ok(outcomes.collect())

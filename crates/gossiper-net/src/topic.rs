@@ -8,7 +8,7 @@ use std::{io, iter};
 
 use bytes::Bytes;
 use gossiper_core::RumorId;
-use gossiper_member::format::meaning::{Draft, KEY_BYTES_MAX, MEANINGS};
+use gossiper_member::format::meaning::{Draft, KEY_BYTES_MAX};
 use gossiper_member::log::Found;
 use gossiper_member::log::write::commit::Publisher;
 use gossiper_member::log::{OverBudget, RoomFull};
@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use crate::allocator;
 use crate::edit::Author;
 use crate::gossiper::{Closed, Gossiper};
-use crate::record::{Record, SKIPS_FIELDS, TOPIC_BYTES_MAX};
+use crate::record::{Record, TOPIC_BYTES_MAX};
 use crate::run::Command;
 use crate::subscription::{Message, MessageId, Position, Since, SubscribeError, Subscription};
 use crate::zones::{ZoneReach, ZonesNotReached};
@@ -63,7 +63,8 @@ pub enum PublishError {
     /// is leaving. The node doesn't retry such a write, so make it at another node.
     #[error("can't store the message: {0}")]
     Store(Arc<io::Error>),
-    /// These members run an older version, which would misread the message.
+    /// These members run an older version, which would misread the message. A node no longer returns this error, because it refuses
+    /// such members.
     #[error("upgrade these members first, because they would misread the message: {}", .0.join(", "))]
     Outdated(Vec<String>),
     /// The key, or the name of a request or a reader, isn't allowed.
@@ -238,7 +239,7 @@ impl Topic {
             return self.enqueue(record, Some(meaning), room.ok());
         };
         let input = |publisher| Input::ChangeIf { record, meaning, condition, publisher };
-        self.gossiper.request(MEANINGS, input, room.ok())
+        self.gossiper.request(input, room.ok())
     }
 
     /// Waits for the outcome of such a change. After a refusal, a read finds the state that has caused it.
@@ -290,17 +291,11 @@ impl Topic {
         meaning: Option<Draft>,
         room: Option<OwnedSemaphorePermit>,
     ) -> Result<Receipt, PublishError> {
-        let format = match record.format() {
-            _ if meaning.is_some() => MEANINGS,
-            // The node leaves an author out if a member can't skip it.
-            SKIPS_FIELDS if self.author.is_some() => 0,
-            format => format,
-        };
         let input = |publisher| match meaning {
             Some(meaning) => Input::Change { record, meaning, publisher },
             None => Input::Publish { record, publisher },
         };
-        self.gossiper.request(format, input, room)
+        self.gossiper.request(input, room)
     }
 
     /// Subscribes to the topic. The subscription first yields the messages that the node has, and
@@ -365,19 +360,12 @@ impl Gossiper {
         (bytes + count * QUEUED_BYTES).min(self.0.log.memory_limit().calls_bytes()) as u32
     }
 
-    /// Gives the node a write that only members of this format can read.
+    /// Gives the node a write.
     pub(crate) fn request(
         &self,
-        format: u64,
         input: impl FnOnce(Publisher) -> Input,
         room: Option<OwnedSemaphorePermit>,
     ) -> Result<Receipt, PublishError> {
-        if format > 0
-            && let outdated = self.0.links.outdated(format)
-            && !outdated.is_empty()
-        {
-            return Err(PublishError::Outdated(outdated));
-        }
         let (publisher, answer) = oneshot::channel();
         let input = input(publisher);
         self.command(Command::Input(input, room))?;

@@ -121,8 +121,7 @@ impl Topic {
     ///
     /// # Errors
     ///
-    /// Like [`publish`](Self::publish), if the key isn't valid or [doesn't fit](PublishError::NoSpace), or
-    /// while members of version 0.2 or earlier are connected.
+    /// Like [`publish`](Self::publish), or if the key isn't valid or [doesn't fit](PublishError::NoSpace).
     pub async fn set(&self, key: &str, value: impl Into<Bytes>) -> Result<Sent, PublishError> {
         let value = value.into();
         self.change(self.with_checksum(Draft::value(check_key(key)?, None), key, &value), value)

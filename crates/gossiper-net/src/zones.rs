@@ -8,17 +8,14 @@ use futures_util::{StreamExt as _, stream};
 use gossiper_core::NodeId;
 use gossiper_member::cluster::members::Members;
 use gossiper_member::format::packet::KeyState;
-use gossiper_member::format::record::AUDITS;
 use gossiper_member::node::{AUDITED_MAX, Input, Need};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::run::Command;
 use crate::{Gossiper, MessageId, Topic};
 
-/// How often a wait for a change looks whether its key has a newer one.
-const NEWER_POLL: Duration = Duration::from_millis(100);
 /// How many streams a wait for many changes asks about at a time. It is a guess.
 const STREAMS_AT_ONCE: usize = 64;
 
@@ -179,7 +176,7 @@ impl Gossiper {
 
     /// Whether this node or a peer confirms that all of these messages are on its disk.
     async fn has_all(&self, member: NodeId, ids: &[MessageId]) -> bool {
-        if !self.0.links.can_ask(member, AUDITS) {
+        if !self.0.links.can_ask(member) {
             return false;
         }
         for part in ids.chunks(AUDITED_MAX) {
@@ -212,36 +209,10 @@ impl Gossiper {
         let peers_suffice = zones == 0 || links.with_members(connected_zones) >= zones;
         let members = if peers_suffice { count } else { usize::MAX };
         let need = Need { members, zones, within: time };
-        // Members up to 0.12 answer only for a message that they have, and retention can remove a replaced change before it has
-        // reached anyone. So the node also asks about the key's newer changes.
-        let newer = || {
-            let KeyState { topic, key, rank } = key.as_ref()?;
-            let newest = self.0.log.newest_change(topic, key).filter(|newest| newest >= rank)?;
-            Some(MessageId(newest.1))
-        };
         let (holders_in, mut holders) = mpsc::unbounded_channel();
-        let ask = |id: MessageId, holders| {
-            let question = Input::Ask { id: id.0, key: key.clone(), need, holders };
-            // If the node has shut down, the channel closes.
-            _ = self.command(Command::Input(question, None));
-        };
-        let same_channel = holders_in.downgrade();
-        ask(id, holders_in);
-        // The node repeats each question until the wait ends. The pauses double, so a busy key causes only a few questions.
-        let asking_about_newer = async {
-            let (mut last, mut pause) = (id, NEWER_POLL);
-            loop {
-                if let Some(newest) = newer().filter(|newest| *newest != last)
-                    && let Some(holders) = same_channel.upgrade()
-                {
-                    ask(newest, holders);
-                    sleep(pause).await;
-                    (last, pause) = (newest, 2 * pause);
-                } else {
-                    sleep(NEWER_POLL).await;
-                }
-            }
-        };
+        let question = Input::Ask { id: id.0, key, need, holders: holders_in };
+        // If the node has shut down, the channel closes.
+        _ = self.command(Command::Input(question, None));
         let (mut at, mut reached) = (BTreeSet::<NodeId>::new(), BTreeSet::new());
         let counting = async {
             while (at.len() < count || reached.len() < zones || !at.is_superset(needed))
@@ -256,11 +227,7 @@ impl Gossiper {
                 }
             }
         };
-        tokio::select! {
-            biased;
-            _ = timeout(time, counting) => {}
-            () = asking_about_newer, if key.is_some() => {}
-        }
+        _ = timeout(time, counting).await;
         at
     }
 }

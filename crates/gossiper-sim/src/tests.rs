@@ -113,14 +113,13 @@ fn a_scenario_from_version_0_6_opens_and_gains_no_description() {
 }
 
 /// The bugs that need a cluster, each with the check that finds it, and a saved run that shows it. The log's model finds the others.
-const BUGS: [(Bug, Guarantee, &str); 8] = [
+const BUGS: [(Bug, Guarantee, &str); 7] = [
     (Bug::EmptyNodesVouch, Guarantee::Informed, "empty-nodes-vouch-for-each-other"),
     (Bug::LeaverConfirms, Guarantee::Lossless, "two-leavers-vouch-for-each-other"),
     (Bug::OtherFilesEvict, Guarantee::Lossless, "other-files-evict-the-history"),
     (Bug::FullBufferGivesUp, Guarantee::InOrder, "full-reorder-buffer-breaks-the-order"),
     (Bug::PreviewIsNoCopy, Guarantee::HandedOver, "preview-without-its-original"),
     (Bug::LostHistoryIsSilent, Guarantee::Noticed, "preview-without-its-original"),
-    (Bug::LeaveComparesOnlySizes, Guarantee::HandedOver, "full-topic-with-a-key-blocks-leave"),
     (Bug::UnknownStreamTruncates, Guarantee::Isolated, "client-ahead-of-a-restarted-publisher"),
 ];
 

@@ -64,7 +64,6 @@ impl From<PublishError> for Refusal {
         let status = match error {
             PublishError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             PublishError::TopicTooLong | PublishError::InvalidKey => StatusCode::BAD_REQUEST,
-            PublishError::Outdated(_) => StatusCode::CONFLICT,
             PublishError::NoSpace { .. }
             | PublishError::NoMemory { .. }
             | PublishError::MemoryFull { .. } => StatusCode::INSUFFICIENT_STORAGE,

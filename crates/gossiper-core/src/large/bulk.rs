@@ -189,7 +189,6 @@ impl Node {
             Notice::Awaiting { pushed, repaired } => {
                 node.bulk.awaiting.insert(from, Names::new(pushed, repaired));
             }
-            Notice::Waiting => {}
             Notice::Slow { to, rumors, pace } => node.on_slow(from, to, &rumors, pace),
             Notice::Served { to, rumors } => node.on_served(to, &rumors),
         });

@@ -23,8 +23,6 @@ pub enum Notice {
     },
     /// The rumors of the sender's last [`UnderWay`](Self::UnderWay) are still advancing.
     Coming,
-    /// Only version 0.12 sends this, in place of [`Awaiting`](Self::Awaiting). It names no rumors, so a node ignores it.
-    Waiting,
     /// The sender relays these rumors of the receiver to a peer, and that is slow.
     Slow {
         /// The peer that waits for the rumors.

@@ -136,7 +136,7 @@ fn an_answer_leaves_out_the_named_values_and_the_large_ones_behind_a_pushed_valu
         (awaiting(&[], &[3]), &[1, 5, 7]),
         (awaiting(&[8], &[2]), &[1, 3, 5, 7]),
         (other_stream, &[1, 3, 5, 7]),
-        (Notice::Waiting, &[1, 3, 5, 7]),
+        (awaiting(&[], &[]), &[1, 3, 5, 7]),
     ] {
         let mut node = holder(Strategy::Hybrid);
         node.receive_notice(2, notice.clone());

@@ -54,7 +54,6 @@ fn notice() -> impl Strategy<Value = Notice> {
     prop_oneof![
         4 => prop_oneof![size(), Just(usize::MAX)].prop_map(|arrived| Notice::Arriving { arrived }),
         1 => Just(Notice::Coming),
-        1 => Just(Notice::Waiting),
         2 => (rumors(), rumors()).prop_map(|(pushed, repaired)| Notice::UnderWay { pushed, repaired }),
         2 => (rumors(), rumors()).prop_map(|(pushed, repaired)| Notice::Awaiting { pushed, repaired }),
         2 => (anyone(), rumors(), pace).prop_map(|(to, rumors, pace)| Notice::Slow { to, rumors, pace }),

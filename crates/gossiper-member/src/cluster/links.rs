@@ -26,7 +26,7 @@ use self::sparse::{MESH_UPTO, Sparse};
 use crate::cluster::members::{Absences, Key, Learned, Member, Members};
 use crate::format::greeting::{Greeting, RELEASE};
 use crate::format::member::FORMER_MAX;
-use crate::format::record::{FORMAT, SPARSE, ZONES};
+use crate::format::record::FORMAT;
 use crate::model::random::Random;
 
 /// How often the node looks for members that have been unreachable for too long.
@@ -57,10 +57,6 @@ struct Link {
     key: Key,
     /// The peer's incarnation.
     incarnation: u64,
-    /// The newest [format](FORMAT) of messages that the peer reads.
-    format: u64,
-    /// See [`Greeting::takes_shortcuts`].
-    takes_shortcuts: bool,
     /// Whether the node with the lower number has dialed.
     is_dialed_by_lower: bool,
     /// Whether this node and the peer need it, as far as they have said.
@@ -105,8 +101,6 @@ pub struct Links {
     was_sparse: bool,
     /// How long the last successful dial took.
     dial_time: Duration,
-    /// The latest format of the cluster's messages.
-    required: u64,
     /// The nodes of which the log has said why they can't join.
     refused: BTreeSet<String>,
     /// Whether the node can store messages. Otherwise, it has no connections.
@@ -140,7 +134,6 @@ impl Links {
             sparse: None,
             was_sparse: false,
             dial_time: Duration::ZERO,
-            required: 0,
             refused: BTreeSet::new(),
             is_storing: true,
             is_closing: false,
@@ -161,11 +154,10 @@ impl Links {
     }
 
     /// Takes in what else the node knows from before its start.
-    pub fn resume(&mut self, absences: &Absences, was_sparse: bool, required: u64, now: Instant) {
+    pub fn resume(&mut self, absences: &Absences, was_sparse: bool, now: Instant) {
         self.members.resume(absences);
         self.was_sparse |= was_sparse;
         self.reshape(now);
-        self.require(required, now);
         self.dial_original(now);
     }
 
@@ -291,21 +283,11 @@ impl Links {
         now: Instant,
     ) -> Result<NodeId, Reason> {
         let is_outdated = greeting.is_outdated();
-        let Greeting {
-            incarnation,
-            member,
-            format,
-            known,
-            sparse,
-            zones,
-            identity,
-            takes_shortcuts,
-            ..
-        } = greeting;
+        let Greeting { incarnation, member, known, sparse, zones, identity, .. } = greeting;
         let (number, key, name) = (member.number, member.key, member.name.clone());
         if !self.is_storing {
             return Err(Reason::NotStoring);
-        } else if is_outdated || format < self.required {
+        } else if is_outdated {
             return Err(self.refuse(name));
         }
         self.meet(number, &name, identity, now)?;
@@ -315,8 +297,6 @@ impl Links {
             since: now,
             key,
             incarnation,
-            format,
-            takes_shortcuts,
             is_dialed_by_lower,
             is_needed: true,
             is_needed_there: true,
@@ -357,7 +337,7 @@ impl Links {
         if self.links.is_empty() {
             self.forget_failures();
             // The peer's count may not include this node yet.
-            if known >= MESH_UPTO as u64 && format >= SPARSE {
+            if known >= MESH_UPTO as u64 {
                 self.was_sparse = sparse.is_some();
             }
         }
@@ -370,10 +350,9 @@ impl Links {
         self.spread(news, None, now);
         self.compare_soon(now);
         self.end_dial(&name, key, is_dialer, now);
-        let lacks_records = if format >= SPARSE && (self.is_sparse() || sparse.is_some()) {
-            // A list lacks zones if an earlier release has stored or forwarded its records.
-            sparse != Some(self.members.hash())
-                || format >= ZONES && zones != self.members.zones_hash()
+        let lacks_records = if self.is_sparse() || sparse.is_some() {
+            // A list lacks zones if an earlier release has stored its records.
+            sparse != Some(self.members.hash()) || zones != self.members.zones_hash()
         } else {
             // A node that knows nearly as many soon gets the rest from the peer before it on the ring.
             self.members.count() <= SHORT_LIST
@@ -518,8 +497,7 @@ impl Links {
     }
 
     /// A node that can't store reads nothing from its peers, and they would wait for its answers. So it
-    /// closes all connections and accepts none until it recovers: every version copes with a member that
-    /// is down.
+    /// closes all connections and accepts none until it recovers.
     pub fn set_storing(&mut self, is_storing: bool, now: Instant) {
         self.is_storing = is_storing;
         if is_storing {
@@ -550,42 +528,10 @@ impl Links {
         self.is_closing
     }
 
-    /// The names of the connected members that can't read messages in this format.
+    /// Whether a member is this node, or a connected peer.
     #[must_use]
-    pub fn outdated(&self, format: u64) -> Vec<String> {
-        let outdated = self.links.iter().filter(|(_, link)| link.format < format);
-        let names = outdated.filter_map(|(&number, _)| self.members.name_of(number));
-        names.map(str::to_owned).collect()
-    }
-
-    /// Whether a member is this node, or a connected peer that reads packets in this format.
-    #[must_use]
-    pub fn can_ask(&self, member: NodeId, format: u64) -> bool {
-        member == self.members.me().number
-            || self.links.get(&member).is_some_and(|link| link.format >= format)
-    }
-
-    /// Whether the present connection to a peer may carry [direct copies](crate::format::packet::Packet::Copies).
-    /// An older peer would skip them, and then misread the packets that refer to their streams.
-    #[must_use]
-    pub fn takes_shortcuts(&self, peer: NodeId) -> bool {
-        self.links.get(&peer).is_some_and(|link| link.takes_shortcuts)
-    }
-
-    /// The cluster has a message in this format. Members that can't read it would show something
-    /// wrong to their applications, so from now on, they are refused. Returns whether that is new.
-    pub fn require(&mut self, format: u64, now: Instant) -> bool {
-        if self.required >= format {
-            return false;
-        }
-        self.required = format;
-        let outdated = self.links.iter().filter(|(_, link)| link.format < format);
-        for number in outdated.map(|(&number, _)| number).collect::<Vec<_>>() {
-            let name = self.members.name_of(number).unwrap_or_default().to_owned();
-            self.disconnect(number, Reason::Outdated, now);
-            self.refuse(name);
-        }
-        true
+    pub fn can_ask(&self, member: NodeId) -> bool {
+        member == self.members.me().number || self.links.contains_key(&member)
     }
 
     /// Says once that a member must be upgraded.

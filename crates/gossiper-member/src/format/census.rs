@@ -4,8 +4,6 @@ use bytes::Bytes;
 
 use crate::format::fields::{Field, Malformed, Reader, put, put_list, put_with};
 
-/// From this [format](crate::format::record::FORMAT) on, members answer a [`Census`].
-pub const CENSUSES: u64 = 6;
 /// The most names in one query or answer.
 pub const NAMES_MAX: usize = 100_000;
 /// How many bytes these names have together.

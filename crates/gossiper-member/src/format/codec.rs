@@ -21,7 +21,7 @@ use crate::format::fields::{FIELD_MAX, Field, Malformed, Reader, put, put_number
 use crate::format::identity::Identity;
 use crate::format::member;
 use crate::format::packet::{
-    Custody, Evicted, Headroom, Inventory, Searched, Size, put_predecessor, take_predecessor,
+    Custody, Evicted, Headroom, Inventory, Searched, put_predecessor, take_predecessor,
 };
 use crate::format::packet::{KeyState, Packet};
 use crate::format::record::Record;
@@ -329,13 +329,13 @@ impl Encoder {
                 put_number(out, TALLY);
                 tally.put(*query, out);
             }
-            Packet::Repeat(rumors) | Packet::RepeatWhole(rumors) => {
+            Packet::Repeat(rumors) => {
                 if rumors.is_empty() {
                     // The peer has asked for the copies, even if this stream has carried them.
                     self.huge.clear();
                 }
-                // Earlier versions send 0 in the place of a query's number, and never read it.
-                put_question(out, REPEAT, matches!(packet, Packet::Repeat(_)).into(), rumors);
+                // Version 0.13 withholds bare values from a peer that sends the query number 0.
+                put_question(out, REPEAT, 1, rumors);
             }
             Packet::Identity(identity) => {
                 put_number(out, IDENTITY);
@@ -347,12 +347,9 @@ impl Encoder {
             }
             Packet::Audited { query, inventory } => {
                 put_question(out, AUDITED, *query, &inventory.lacking);
-                inventory.sizes.iter().for_each(|size| put_with(out, 3, |out| size.put(out)));
                 put_with(out, 4, |out| put_digest(out, &inventory.previews));
                 put_with(out, 5, |out| put_digest(out, &inventory.awaited));
-                if let Some(custody) = inventory.custody {
-                    put_with(out, 6, |out| put_number(out, custody as u64));
-                }
+                put_with(out, 6, |out| put_number(out, inventory.custody as u64));
                 inventory.headrooms.iter().for_each(|it| put_with(out, 7, |out| it.put(out)));
                 put_with(out, 8, |out| put_digest(out, &inventory.unaccounted));
                 inventory.evicted.iter().for_each(|it| put_with(out, 9, |out| it.put(out)));
@@ -522,10 +519,7 @@ impl Decoder {
                 Packet::Census { query, census }
             }
             TALLY => Tally::take(reader).map(|(query, tally)| Packet::Tally { query, tally })?,
-            REPEAT => match take_question(reader)? {
-                (0, rumors) => Packet::RepeatWhole(rumors),
-                (_, rumors) => Packet::Repeat(rumors),
-            },
+            REPEAT => Packet::Repeat(take_question(reader)?.1),
             IDENTITY => Packet::Identity(Identity::take(reader)?),
             AUDIT => {
                 let (query, rumors) = take_question(reader.clone())?;
@@ -537,17 +531,16 @@ impl Decoder {
                     Ok(take_each(reader.clone(), tag, take_digest)?.pop().unwrap_or_default())
                 };
                 let (previews, awaited, unaccounted) = (digests(4)?, digests(5)?, digests(8)?);
-                let custody = take_each(reader.clone(), 6, Custody::take)?.pop();
+                let custody =
+                    take_each(reader.clone(), 6, Custody::take)?.pop().unwrap_or_default();
                 let headrooms = take_each(reader.clone(), 7, Headroom::take)?;
-                let evicted = take_each(reader.clone(), 9, Evicted::take)?;
-                let sizes = take_each(reader, 3, Size::take)?;
+                let evicted = take_each(reader, 9, Evicted::take)?;
                 Packet::Audited {
                     query,
                     inventory: Inventory {
                         lacking,
                         previews,
                         awaited,
-                        sizes,
                         custody,
                         unaccounted,
                         headrooms,

@@ -71,9 +71,6 @@ pub enum Packet {
     /// The sender wants the receiver's last message of each of these, to compare it with its own, or to
     /// replace a damaged one. An empty list says that such copies follow.
     Repeat(Vec<StreamDigest>),
-    /// The same from a version before 0.5. It would take a [bare](super::record::Record::bare) copy of its own message
-    /// for another message.
-    RepeatWhole(Vec<StreamDigest>),
     /// Whether the sender needs this connection. It does until it says otherwise.
     Need(bool),
     /// A question for all members. Later ones of the same origin have higher numbers.
@@ -151,7 +148,7 @@ pub enum Packet {
         /// The sender's subscribers.
         tally: Tally,
     },
-    /// How large messages advance. Only a peer that [takes shortcuts](super::greeting::Greeting::takes_shortcuts) gets this.
+    /// How large messages advance.
     Notice(Notice),
     /// Direct copies of the sender's own messages, which the tree brings as well. The same peers get this.
     Copies(Vec<(RumorId, Record)>),
@@ -266,8 +263,7 @@ pub struct Searched {
     pub has_damaged: bool,
     /// Their topics, if it offers none.
     pub attribution: Attribution,
-    /// The messages that their streams follow, and the later streams of the same publishers. Versions before 0.5
-    /// don't say.
+    /// The messages that their streams follow, and the later streams of the same publishers.
     pub predecessors: Vec<(StreamId, Previous)>,
 }
 
@@ -289,20 +285,17 @@ pub fn take_predecessor(mut reader: Reader) -> Result<(StreamId, Previous), Malf
 pub struct Inventory {
     /// The messages that it doesn't have on its disk.
     pub lacking: Vec<StreamDigest>,
-    /// Those of them of which it has a preview on its disk. Versions before 0.5 don't say.
+    /// Those of them of which it has a preview on its disk.
     pub previews: Vec<StreamDigest>,
-    /// Those of them that have yet to reach it. It has removed the others. Versions before 0.5 don't say.
+    /// Those of them that have yet to reach it. It has removed the others.
     pub awaited: Vec<StreamDigest>,
-    /// Each topic, in the order of the question.
-    pub sizes: Vec<Size>,
-    /// How it keeps its messages. Versions up to 0.5 don't say.
-    pub custody: Option<Custody>,
-    /// Those of the lacking messages that may be gone for another reason than its present retention settings. Versions up
-    /// to 0.5 don't say.
+    /// How it keeps its messages.
+    pub custody: Custody,
+    /// Those of the lacking messages that may be gone for another reason than its present retention settings.
     pub unaccounted: Vec<StreamDigest>,
-    /// Each topic, in the order of the question. Versions up to 0.5 don't say.
+    /// Each topic, in the order of the question.
     pub headrooms: Vec<Headroom>,
-    /// Those of the unaccounted messages for which full memory is the only other reason. Versions up to 0.7 don't say.
+    /// Those of the unaccounted messages for which full memory is the only other reason.
     pub evicted: Vec<Evicted>,
 }
 
@@ -333,9 +326,10 @@ impl Evicted {
 }
 
 /// How durably a member keeps its messages. The least durable way comes first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Custody {
-    /// It is leaving.
+    /// It is leaving, or hasn't said.
+    #[default]
     Leaving = 0,
     /// A restart loses them.
     Memory = 1,
@@ -364,8 +358,7 @@ pub struct Headroom {
     /// The age of the message that a limit removes next, or 0 in an empty topic. If the total limit decides, it is high enough to
     /// exclude the newest messages, which that limit spares.
     pub oldest_ms: u64,
-    /// The node's room in memory, if that room would evict an old message that the topic got in addition. Versions up to
-    /// 0.7 don't say.
+    /// The node's room in memory, if that room would evict an old message that the topic got in addition.
     pub full_room: Option<u64>,
 }
 
@@ -374,29 +367,17 @@ impl Headroom {
     pub fn put(self, out: &mut Vec<u8>) {
         put_number(out, self.bytes);
         put_number(out, self.oldest_ms);
-        Capacity::put(Some(self.limits), out);
+        self.limits.numbers().into_iter().for_each(|number| put_number(out, number));
         self.full_room.into_iter().for_each(|room| put_number(out, room));
     }
 
     /// Reads what [`put`](Self::put) writes.
     pub fn take(mut reader: Reader) -> Result<Self, Malformed> {
         let (bytes, oldest_ms) = (reader.number()?, reader.number()?);
-        let limits = Capacity::take_numbers(&mut reader)?;
+        let limits = Capacity::take(&mut reader)?;
         let full_room = (!reader.is_empty()).then(|| reader.number()).transpose()?;
         Ok(Self { limits, bytes, oldest_ms, full_room })
     }
-}
-
-/// How much a node keeps of a topic.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Size {
-    /// How many messages it has.
-    pub count: u64,
-    /// Their size.
-    pub bytes: u64,
-    /// How much its settings allow. `None` if a full volume has recently forced it to keep less, and before
-    /// version 0.5.
-    pub capacity: Option<Capacity>,
 }
 
 /// The limits of a topic at one node.
@@ -422,48 +403,8 @@ impl Capacity {
         [self.age_ms, self.count, self.bytes, self.total]
     }
 
-    /// Appends its numbers, if there is one.
-    pub fn put(capacity: Option<Self>, out: &mut Vec<u8>) {
-        capacity.into_iter().flat_map(Self::numbers).for_each(|number| put_number(out, number));
-    }
-
-    /// Reads what [`put`](Self::put) writes.
-    pub fn take(mut reader: Reader) -> Result<Option<Self>, Malformed> {
-        if reader.is_empty() { Ok(None) } else { Self::take_numbers(&mut reader).map(Some) }
-    }
-
-    fn take_numbers(reader: &mut Reader) -> Result<Self, Malformed> {
+    fn take(reader: &mut Reader) -> Result<Self, Malformed> {
         let (age_ms, count) = (reader.number()?, reader.number()?);
         Ok(Self { age_ms, count, bytes: reader.number()?, total: reader.number()? })
-    }
-}
-
-impl Size {
-    /// Whether a node with this size keeps as much of a full topic as the other node.
-    ///
-    /// Equal settings can lead to different sizes: a large message displaces many small ones, and a value stays
-    /// beyond the limits. So the settings count, too.
-    pub fn matches(self, other: Self) -> bool {
-        self.allows_as_much_as(other) == Some(true)
-            || self.count >= other.count
-            || self.bytes >= other.bytes - other.bytes / 100
-    }
-
-    /// Whether none of its limits is lower than that of the other node, if both have named their limits.
-    pub fn allows_as_much_as(self, other: Self) -> Option<bool> {
-        Some(self.capacity?.is_at_least(other.capacity?))
-    }
-
-    /// Appends its numbers.
-    pub fn put(self, out: &mut Vec<u8>) {
-        put_number(out, self.count);
-        put_number(out, self.bytes);
-        Capacity::put(self.capacity, out);
-    }
-
-    /// Reads what [`put`](Self::put) writes.
-    pub fn take(mut reader: Reader) -> Result<Self, Malformed> {
-        let (count, bytes) = (reader.number()?, reader.number()?);
-        Ok(Self { count, bytes, capacity: Capacity::take(reader)? })
     }
 }

@@ -34,7 +34,7 @@ const SHARED_BYTES_MAX: usize = 512;
 const SHARED_MAX: usize = 32;
 
 /// The newest format of messages that this version reads. Members tell each other theirs. A message
-/// in a later format would be misread, so it may only be published when all members know that format.
+/// in a later format would be misread, so a release writes a new format only if the previous release reads it.
 ///
 /// | format | what a reader must know |
 /// | --- | --- |
@@ -46,15 +46,8 @@ const SHARED_MAX: usize = 32;
 /// | 5 | the packets from [`Values`](super::packet::Packet::Values) on; no message needs it |
 /// | 6 | the [zones](super::zone::Placement) of members; no message needs it |
 pub const FORMAT: u64 = 6;
-/// From this format on, a member keeps and forwards the zones of members.
-pub const ZONES: u64 = 6;
-/// From this format on, a member says which messages it [lacks](super::packet::Packet::Audit).
-pub const AUDITS: u64 = 4;
 /// From this format on, a member skips fields that it doesn't know.
 pub const SKIPS_FIELDS: u64 = 1;
-/// From this format on, a member doesn't need a full mesh. If a cluster of more than 80 members
-/// has one that does, such as version 0.1, messages of 1 KiB or more can take some seconds longer.
-pub const SPARSE: u64 = 3;
 
 /// The last message that a publisher sent before its restart. The first one after it says so, because
 /// it must not overtake the others.
@@ -294,14 +287,6 @@ impl Record {
         Self(bytes.into())
     }
 
-    /// Returns the same message without any fields.
-    #[must_use]
-    pub fn without_fields(&self) -> Self {
-        let mut bytes = [&self.0[..self.format_start()], &self.0[self.payload_start()..]].concat();
-        (&mut bytes[self.topic_end()..]).put_uint_le(self.time() & !FIELDS, TIME_BYTES);
-        Self(bytes.into())
-    }
-
     /// Returns the same message with the name of its author, which has at most [`AUTHOR_BYTES_MAX`] bytes.
     #[must_use]
     pub fn with_author(&self, author: &str) -> Self {
@@ -384,7 +369,6 @@ mod tests {
             assert_eq!((change.format(), change.meaning()), (MEANINGS, Some(meaning.clone())));
             for record in [message, change] {
                 assert_eq!(record.author().as_deref(), Some("Zoë"));
-                assert_eq!(record.without_fields(), plain);
             }
             assert_eq!(plain.author(), None);
         }

@@ -4,9 +4,6 @@ use gossiper_core::{NodeId, RumorId};
 
 use crate::format::fields::{Field, Malformed, Reader, put, put_ids, put_list};
 
-/// From this [format](crate::format::record::FORMAT) on, members answer surveys. So a member of
-/// version 0.1 has no delivery traces.
-pub const SURVEYS: u64 = 3;
 /// How many members a question can name.
 pub const ASKED_MAX: usize = 100;
 
@@ -71,7 +68,7 @@ pub struct Step {
     pub hops: u32,
     /// How long before the report it was, by a clock that doesn't jump.
     pub age_us: u64,
-    /// Whether the publisher's direct copy came before the tree's push. Versions up to 0.11 don't say.
+    /// Whether the publisher's direct copy came before the tree's push.
     pub is_copy: bool,
 }
 

@@ -20,7 +20,7 @@ use super::greeting::Greeting;
 use super::identity::{ELDERS_MAX, Fingerprint, Identity, SECRETS_MAX, Use};
 use super::meaning::{Attempt, Digest, Draft, Extras, Meaning, Replaced};
 use super::member::{ADDRESSES_MAX, FORMER_MAX, HOST_MAX, Key, Member, NAME_MAX};
-use super::packet::{Capacity, Size};
+use super::packet::Capacity;
 use super::reader::Acknowledged;
 use super::record::{Previous, TOPIC_BYTES_MAX};
 use super::source::Source;
@@ -272,23 +272,14 @@ proptest! {
     }
 }
 
-/// A node that leaves relies on a peer that matches it.
+/// A node that leaves relies on a peer whose limits are no lower.
 #[test]
-fn a_peer_matches_if_it_has_as_many_messages_or_bytes_or_no_lower_limit() {
-    let limits =
-        |[age_ms, count, bytes, total]: [u64; 4]| Some(Capacity { age_ms, count, bytes, total });
-    let own = Size { count: 10, bytes: 1_000, capacity: limits([5; 4]) };
-    let less = Size { count: 9, bytes: 900, capacity: None };
-    assert!(!less.matches(own));
-    for peer in [
-        Size { count: 10, ..less },
-        Size { bytes: 995, ..less },
-        Size { capacity: own.capacity, ..less },
-    ] {
-        assert!(peer.matches(own), "{peer:?}");
-    }
+fn one_lower_limit_makes_a_lower_capacity() {
+    let limits = |[age_ms, count, bytes, total]: [u64; 4]| Capacity { age_ms, count, bytes, total };
+    let own = limits([5; 4]);
+    assert!(own.is_at_least(own));
     for lower in 0..4 {
-        let capacity = limits(std::array::from_fn(|at| if at == lower { 4 } else { 6 }));
-        assert!(!Size { capacity, ..less }.matches(own), "{capacity:?}");
+        let peer = limits(std::array::from_fn(|at| if at == lower { 4 } else { 6 }));
+        assert!(!peer.is_at_least(own), "{peer:?}");
     }
 }

@@ -8,9 +8,6 @@ use gossiper_core::{RumorId, StreamDigest};
 use super::record::Record;
 use crate::model::numbers::Offset;
 
-/// From this [format](super::record::FORMAT) on, a member answers these packets.
-pub const VALUES: u64 = 5;
-
 /// A step in the exchange of values.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Exchange {

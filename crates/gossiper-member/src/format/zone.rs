@@ -65,7 +65,7 @@ impl fmt::Display for Zone {
 /// A member's statement about its zone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Claim {
-    /// It runs a release before [`ZONES`](super::record::ZONES), or only such releases have forwarded its record.
+    /// Its record comes from a member list that a release without zones has stored.
     #[default]
     Unaware,
     /// It knows zones, and has none.
@@ -76,7 +76,7 @@ pub enum Claim {
 
 /// A member's [`Claim`], as a last-writer-wins register of its own within the member's record.
 ///
-/// Earlier releases drop it from the records that they forward or store. So it can't share the record's
+/// The member lists that early releases have stored lack it. So it can't share the record's
 /// version: a record without it has the lowest placement, which replaces no other. The greater of two
 /// placements wins.
 ///

@@ -19,8 +19,6 @@ pub enum Bug {
     PreviewIsNoCopy,
     /// No notice says that the history before a preview is lost.
     LostHistoryIsSilent,
-    /// A node can't leave if a peer with the same limits has cut a full topic at another message.
-    LeaveComparesOnlySizes,
     /// A bookmark that names an unknown stream causes a notice at once.
     UnknownStreamTruncates,
     /// A node that is leaving confirms the messages of another one.

@@ -5,9 +5,6 @@ use std::time::Duration;
 
 use crate::model::selection::{INTERNAL, Selection};
 
-/// The size of the largest payload. A full topic or node can have this much room, because it has just cut such a message.
-pub(crate) const LARGE_MESSAGE: u64 = 1 << 20;
-
 /// How long the messages of a topic are kept. When any limit is exceeded, the oldest messages
 /// expire first. The newest value of a key never does.
 ///
@@ -26,24 +23,6 @@ pub struct Retention {
 impl Retention {
     /// No message expires. A full volume still evicts messages, and full memory refuses new ones.
     pub const FOREVER: Self = Self { age: Duration::MAX, count: usize::MAX, bytes: u64::MAX };
-}
-
-/// How far a full topic or node may be below a limit on size. The narrower margin comes first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Margin {
-    /// Like [`Message`](Self::Message), but at most a twentieth of the limit.
-    Twentieth,
-    /// The room that the removal of one large message leaves.
-    Message,
-}
-
-impl Margin {
-    pub(crate) fn reaches(self, bytes: u64, limit: u64) -> bool {
-        match self {
-            Self::Twentieth => bytes + LARGE_MESSAGE.min(limit / 20) > limit,
-            Self::Message => bytes + LARGE_MESSAGE > limit,
-        }
-    }
 }
 
 impl Default for Retention {

@@ -1,5 +1,6 @@
 //! The state that all parts of a node share.
 
+use std::mem;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -42,12 +43,21 @@ pub(super) struct Context {
     pub(super) outputs: Vec<Output>,
     /// The number of this node's latest query. Answers repeat it, so it only rises.
     pub(super) last_query: u64,
+    /// Whether the node has [settled](Self::settle) since its start.
+    pub(super) is_settled: bool,
 }
 
 impl Context {
     /// Sends a packet without waiting for the disk.
     pub(super) fn send(&mut self, to: NodeId, packet: Packet) {
         self.outputs.push(Output::Send { to, packet });
+    }
+
+    /// A message has arrived, so the node belongs to its cluster for good. This tells the links once.
+    pub(super) fn settle(&mut self) {
+        if !mem::replace(&mut self.is_settled, true) {
+            self.outputs.push(Output::Settle);
+        }
     }
 
     /// The time of the input, on the core's clock.

@@ -79,7 +79,7 @@ impl Copies {
         for (place, record) in self.published.drain(..) {
             let Some(id) = cx.core.rumor_id(place) else { continue };
             let receivers = cx.core.copy_receivers(place).into_iter();
-            for to in receivers.filter(|&to| cx.peers.takes_shortcuts(to)) {
+            for to in receivers.filter(|&to| cx.peers.is_connected(to)) {
                 by_peer.entry(to).or_default().push((id, record.clone()));
             }
         }

@@ -62,10 +62,7 @@ impl Node {
                 }
                 self.run_core(core::Input::Forget([expired, beyond_total, evicted].concat()));
             }
-            Input::Publish { record, publisher } => {
-                let record = self.admission.make_readable(cx, record);
-                self.publish(record, publisher);
-            }
+            Input::Publish { record, publisher } => self.publish(record, publisher),
             Input::PublishAll { records, received, publisher } => {
                 self.publish_all(records, received, publisher)
             }
@@ -126,8 +123,7 @@ impl Node {
         if !frame.forgotten.is_empty() {
             self.values.update_offer(&mut self.cx, to);
         }
-        let has_evicted = self.search.has_evicted(&self.cx);
-        self.frames.send(&mut self.cx, to, frame, has_evicted);
+        self.frames.send(&mut self.cx, to, frame);
     }
 
     fn wake_up(&mut self) {
@@ -204,12 +200,6 @@ impl Node {
                 self.run_core(core::Input::PeerUp(peer));
                 self.search.resume(&mut self.cx);
             }
-            Event::Outdated(peer) => self.set_connection(peer, Connection::Outdated),
-            Event::OffersNoValues(peer) => {
-                cx.peers.set_older(peer);
-                self.values.on_older_peer(peer);
-            }
-            Event::TakesShortcuts(peer) => cx.peers.allow_shortcuts(peer),
             Event::Down(peer) => {
                 self.values.on_disconnected(cx, peer);
                 self.audits.on_disconnected(peer);
@@ -224,7 +214,6 @@ impl Node {
 
     fn set_connection(&mut self, peer: NodeId, connection: Connection) {
         self.cx.peers.set(peer, connection, self.cx.now.at);
-        self.admission.on_connection(peer, connection);
         self.parting.forget(peer);
         self.frames.forget_request(peer);
     }
@@ -286,15 +275,13 @@ impl Node {
                 self.search.on_answer(cx, from, &answer);
                 self.carry_out([]);
             }
-            Packet::Repeat(ref ranges) | Packet::RepeatWhole(ref ranges) => {
-                let knows_bare = matches!(packet, Packet::Repeat(_));
-                for frame in Repair::on_query(cx, from, ranges, knows_bare) {
+            Packet::Repeat(ref ranges) => {
+                for frame in Repair::on_query(cx, from, ranges) {
                     self.send_frame(from, frame);
                 }
             }
             Packet::Audit { query, rumors, topics } => {
-                let has_evicted = self.search.has_evicted(cx);
-                self.audits.on_query(cx, from, query, &rumors, &topics, has_evicted);
+                self.audits.on_query(cx, from, query, &rumors, &topics);
             }
             Packet::Audited { query, inventory } => self.audits.on_answer(query, inventory),
             Packet::Recall { query, rumors, cursor } => {
@@ -331,9 +318,7 @@ impl Node {
                 }
             }
             Packet::Answers { to, answers } => self.relay.gather(cx, to, answers),
-            Packet::Values(exchange) => {
-                self.values.on_packet(cx, &mut self.admission, from, exchange)
-            }
+            Packet::Values(exchange) => self.values.on_packet(cx, from, exchange),
             Packet::Members(_) | Packet::Proofs(_) | Packet::Need(_) | Packet::Identity(_) => {}
         }
     }
@@ -494,7 +479,7 @@ impl Node {
     fn carry_out(&mut self, arrived: impl IntoIterator<Item = Arrived>) {
         let (mut outbox, mut arrived) = (mem::take(&mut self.cx.outbox), arrived.into_iter());
         for (to, notice) in outbox.drain_notices() {
-            if self.cx.peers.takes_shortcuts(to) {
+            if self.cx.peers.is_connected(to) {
                 self.cx.send(to, Packet::Notice(notice));
             }
         }
@@ -524,7 +509,7 @@ impl Node {
     /// A message is new to this node, from a peer or from the application.
     fn on_delivered(&mut self, id: RumorId, place: usize, message: Arrived) {
         let (cx, Arrived { record, carrier, .. }) = (&mut self.cx, message);
-        self.admission.on_delivered(cx, &record);
+        cx.settle();
         self.changes.on_delivered(cx, id, &record);
         self.traces.on_delivered(cx, carrier, id, place, &record);
         self.frames.on_delivered(place, record.clone());

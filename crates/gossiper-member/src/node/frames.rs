@@ -104,7 +104,7 @@ impl Frames {
         let Some(must_wait) = must_wait.flatten() else { return };
         let is_refused = |rumor: &Rumor| rumor.id.is_some_and(&must_wait);
         if frame.rumors.iter().any(|rumor| is_refused(rumor) && rumor.payload.size() >= HUGE) {
-            if !cx.peers.get(from).is_some_and(|peer| peer.answers_queries()) {
+            if !cx.peers.is_connected(from) {
                 return;
             }
             // A connection carries a huge message only once, unless the node asks for a copy of any message. No stream
@@ -149,14 +149,7 @@ impl Frames {
         frame.asks |= new.any(|id| cx.log.covers(&digests_of([id])));
     }
 
-    /// `has_evicted` says whether this node may have forgotten messages that haven't expired.
-    pub(super) fn send(
-        &mut self,
-        cx: &mut Context,
-        to: NodeId,
-        mut frame: Frame,
-        has_evicted: bool,
-    ) {
+    pub(super) fn send(&mut self, cx: &mut Context, to: NodeId, mut frame: Frame) {
         if frame.streams.is_some() && cx.backlog.failure(cx.now.at).is_some() {
             // Peers would answer each digest with the same messages, which this node doesn't read now.
             frame.streams = None;
@@ -164,10 +157,6 @@ impl Frames {
         let asks_for_history = frame.number == 0 && frame.streams.is_some();
         if asks_for_history && !self.may_request(cx, to, frame.summary) {
             return;
-        }
-        if has_evicted && cx.peers.is_outdated(to) {
-            // The peer would give up on these messages without asking others.
-            frame.forgotten.clear();
         }
         // The host takes the others from the log.
         let fresh = |place: usize| self.fresh.get(place.checked_sub(self.first_fresh)?).cloned();
@@ -177,7 +166,7 @@ impl Frames {
         // The peer paces its history by these requests, so none of it piles up before the disk.
         let waits = last_own.is_some_and(|place| !cx.log.is_stored(place))
             || asks_for_history && cx.batch.bytes() > 0;
-        let is_digest = frame.streams.is_some() && cx.peers.takes_shortcuts(to);
+        let is_digest = frame.streams.is_some() && cx.peers.is_connected(to);
         let notice = is_digest.then(|| cx.core.notice_before_digest(cx.core_now(), to)).flatten();
         for packet in
             notice.map(Packet::Notice).into_iter().chain([Packet::Frame { frame, records }])

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use gossiper_core::{NodeId, RumorId};
 
 use super::{AUDITED_MAX, Audited, Departure};
-use crate::format::packet::{Evicted, Headroom, Size};
+use crate::format::packet::{Evicted, Headroom};
 use crate::log::{Log, Removable};
 use crate::model::bugs::Bug;
 use crate::model::id_set::IdSet;
@@ -37,7 +37,7 @@ pub enum HandOverStep {
         peer: NodeId,
         /// The messages that it should have.
         ids: Vec<RumorId>,
-        /// The topics whose sizes it should tell.
+        /// The topics whose limits it should tell.
         topics: Vec<String>,
     },
     /// The peers lack messages. [Begin](HandOver::begin) another round after this time.
@@ -57,7 +57,6 @@ pub enum HandOverStep {
 /// settings that are no lower. A peer's preview is a copy only of a preview, because subscribers never get previews.
 /// An eviction for memory counts like such a removal if the peer's room was about as large as this node's.
 /// If the peer can't say why a message is gone, the message counts only if those settings would remove it now.
-/// Peers of version 0.5 and earlier say too little for this rule, so they may lack only the [edge](Log::edge) of a topic.
 ///
 /// In each *round*, the node asks the peers in turn about the messages that none has confirmed yet. A *pass* repeats
 /// rounds until all are confirmed. The node may leave after two passes, because a peer can evict a message just
@@ -89,10 +88,8 @@ pub struct HandOver {
     /// Whether this pass has begun a round, and whether the present round leaves out any peers.
     has_begun: bool,
     is_partial: bool,
-    /// Whether any peer has answered in this round, and whether any of version 0.5 or earlier, or any later one has.
+    /// Whether any peer has answered in this round.
     has_answer: bool,
-    has_older_peer: bool,
-    has_newer_peer: bool,
     asking: Asking,
     /// The messages that no peer has confirmed in this round.
     open: Vec<(Offset, RumorId)>,
@@ -100,8 +97,6 @@ pub struct HandOver {
     earlier: VecDeque<(Offset, RumorId)>,
     /// Each peer's report, in this round, on the messages that it lacks.
     lacks: BTreeMap<NodeId, Lacks>,
-    /// The log's edge in this round, if it has an older peer.
-    edge: BTreeMap<RumorId, Arc<str>>,
     audited: Offset,
     /// Whether this pass needn't look at later messages, because the node has confirmed none of those to anyone.
     is_complete: bool,
@@ -199,13 +194,10 @@ impl HandOver {
             has_begun: false,
             is_partial: false,
             has_answer: false,
-            has_older_peer: false,
-            has_newer_peer: false,
             asking: Asking::Nothing,
             open: Vec::new(),
             earlier: VecDeque::new(),
             lacks: BTreeMap::new(),
-            edge: BTreeMap::new(),
             audited: Offset::default(),
             is_complete: false,
             is_last_round: false,
@@ -214,11 +206,11 @@ impl HandOver {
         }
     }
 
-    /// Begins a round with the connected members that answer audits, the nearest first.
+    /// Begins a round with the connected members, the nearest first.
     pub fn begin(&mut self, mut peers: Vec<NodeId>, now: Instant) -> HandOverStep {
         debug_assert!(matches!(self.asking, Asking::Nothing), "the last round has ended");
         (self.now, self.began) = (now, now);
-        (self.has_answer, self.has_older_peer, self.has_newer_peer) = (false, false, false);
+        self.has_answer = false;
         if peers.is_empty() || !self.departure.is_covered_by(self.log.arrived()) {
             return self.retry();
         }
@@ -252,7 +244,7 @@ impl HandOver {
             self.waits.insert(peer, 2 * self.answers_in());
             self.progressed = now;
         }
-        let answer = answer.filter(|it| it.custody.is_none_or(|peer| self.departure.trusts(peer)));
+        let answer = answer.filter(|it| self.departure.trusts(it.custody));
         match (mem::replace(&mut self.asking, Asking::Nothing), answer) {
             (Asking::Messages { peer, part, is_last }, Some(_)) if !self.is_settled(peer) => {
                 self.settled.push(self.peers[peer]);
@@ -269,8 +261,6 @@ impl HandOver {
                 if part.len() < asked {
                     self.progressed = now;
                 }
-                self.has_older_peer |= answer.custody.is_none();
-                self.has_newer_peer |= answer.custody.is_some();
                 self.lacks.entry(self.peers[peer]).or_default().add(answer);
                 self.ask_messages(peer + 1, part, is_last)
             }
@@ -290,8 +280,8 @@ impl HandOver {
         }
     }
 
-    /// Ends a pass. The host calls this itself if members that answer no audits have confirmed everything.
-    pub fn confirm(&mut self) -> HandOverStep {
+    /// Ends a pass.
+    fn confirm(&mut self) -> HandOverStep {
         let (pass, unhelpful) = (self.pass, mem::take(&mut self.unhelpful));
         let next = Self::new(self.log.clone(), self.departure.clone(), self.patience, self.now);
         *self = Self { pass: Pass::Second, unhelpful, waits: mem::take(&mut self.waits), ..next };
@@ -377,10 +367,8 @@ impl HandOver {
         if self.open.is_empty() {
             return self.confirm();
         }
-        self.edge = if self.has_older_peer { self.log.edge() } else { BTreeMap::new() };
         let may_count = |&(_, id): &(Offset, RumorId)| {
             self.lacks.values().any(|lacks| !lacks.awaited.contains(id))
-                && (self.has_newer_peer || self.edge.contains_key(&id))
         };
         if !self.open.iter().all(may_count) {
             return self.retry();
@@ -423,23 +411,17 @@ impl HandOver {
             return;
         };
         for (at, OpenTopic { topic, messages }) in part.iter_mut().enumerate() {
-            if answer.custody.is_some() && !Bug::LeaveComparesOnlySizes.is_back() {
-                let own = self.log.size(topic).capacity;
-                let headroom = answer.headrooms.get(at);
-                let headroom =
-                    headroom.filter(|peer| own.is_some_and(|own| peer.limits.is_at_least(own)));
-                let (equal_room, mut is_beyond_limits) = (self.log.equal_room(topic), false);
-                messages.retain(|it| {
-                    is_beyond_limits |= headroom.is_some_and(|peer| it.exceeds(peer));
-                    let has_expired = headroom.is_some() && !unaccounted.contains(it.id)
-                        || is_beyond_limits && !it.is_short_lived;
-                    let is_evicted = (headroom.zip(equal_room))
-                        .is_some_and(|(peer, least)| lacks.has_evicted(it, peer, least));
-                    awaited.contains(it.id) || !(has_expired || is_evicted || it.is_passed)
-                });
-            } else if answer.sizes.get(at).is_some_and(|&it| has_cut_alike(&self.log, topic, it)) {
-                messages.retain(|it| awaited.contains(it.id) || !self.edge.contains_key(&it.id));
-            }
+            let own = self.log.capacity(topic);
+            let headroom = answer.headrooms.get(at).filter(|peer| peer.limits.is_at_least(own));
+            let (equal_room, mut is_beyond_limits) = (self.log.equal_room(topic), false);
+            messages.retain(|it| {
+                is_beyond_limits |= headroom.is_some_and(|peer| it.exceeds(peer));
+                let has_expired = headroom.is_some() && !unaccounted.contains(it.id)
+                    || is_beyond_limits && !it.is_short_lived;
+                let is_evicted = (headroom.zip(equal_room))
+                    .is_some_and(|(peer, least)| lacks.has_evicted(it, peer, least));
+                awaited.contains(it.id) || !(has_expired || is_evicted || it.is_passed)
+            });
         }
         part.retain(|topic| !topic.messages.is_empty());
     }
@@ -466,18 +448,6 @@ impl HandOver {
         }
         HandOverStep::Retry(PAUSE)
     }
-}
-
-/// Whether an older peer with this size has dropped the edge of a topic only for limits that this node has, too.
-fn has_cut_alike(log: &Log, topic: &str, peer: Size) -> bool {
-    let mut own = log.size(topic);
-    if peer.allows_as_much_as(own) == Some(false) && !log.is_close_to_limit(topic) {
-        return false;
-    }
-    // Equal limits explain a missing message only in a topic that has reached them.
-    let is_at_limit = log.is_at_limit(topic);
-    own.capacity = own.capacity.filter(|_| is_at_limit);
-    peer.matches(own)
 }
 
 #[cfg(test)]

@@ -189,8 +189,6 @@ pub enum Output {
         /// The packet.
         packet: Packet,
     },
-    /// The cluster has a message in this format. See [`Links::require`](crate::cluster::links::Links::require).
-    Require(u64),
     /// See [`Links::visit`](crate::cluster::links::Links::visit).
     Visit(NodeId),
     /// See [`Links::settle`](crate::cluster::links::Links::settle).

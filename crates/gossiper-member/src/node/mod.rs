@@ -15,7 +15,6 @@ use std::vec::Drain;
 
 use gossiper_core::{self as core, Config, NodeId, Outbox, Topology};
 
-use self::admission::Admission;
 use self::ask::audit::Audits;
 use self::ask::catch_up::CatchUps;
 use self::ask::census::Censuses;
@@ -50,7 +49,6 @@ use crate::log::Log;
 use crate::log::write::commit::{Backlog, Batch, Committer};
 use crate::model::time::Now;
 
-mod admission;
 mod ask;
 mod change;
 mod context;
@@ -108,7 +106,6 @@ pub struct Node {
     traces: Traces,
 
     // The node's standing in the cluster.
-    admission: Admission,
     disk: Disk,
     roster: Roster,
     values: Values,
@@ -173,6 +170,7 @@ impl Node {
             outputs: Vec::new(),
             // Peers may still answer queries from before the start.
             last_query: random() >> 32,
+            is_settled: false,
         };
         let mut node = Self {
             committer,
@@ -184,7 +182,6 @@ impl Node {
             frames: Frames::new(&cx),
             predecessors: Predecessors::new(&cx, past),
             traces: Traces::default(),
-            admission: Admission::new(past.required),
             disk: Disk::Works,
             roster: Roster::new(limits),
             values: Values::new(&cx, past),

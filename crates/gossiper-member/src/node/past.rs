@@ -24,8 +24,6 @@ pub(crate) const MEMBERS: &str = "members";
 const NUMBERS_PER_MS: u64 = 1_000 << 12;
 /// The note that says that the node connects to only some members.
 pub(crate) const SPARSE: &str = "sparse";
-/// The note with the latest [format](crate::format::record::FORMAT) of the cluster's messages.
-pub(crate) const REQUIRED: &str = "format";
 
 /// The note that says that the node isn't [proven](super::Status::is_proven) yet. Its number is `NEW`, `SEEDED`, or `SERVING`.
 pub const JOINING: &str = "joining";
@@ -63,8 +61,6 @@ pub struct Past {
     clock: Clock,
     /// Whether the node connected to only some members.
     pub is_sparse: bool,
-    /// See [`Links::require`](crate::cluster::links::Links::require).
-    pub required: u64,
     /// See [`Status::is_new`](super::Status::is_new).
     pub(crate) is_new: bool,
     /// See [`Status::is_proven`](super::Status::is_proven).
@@ -113,7 +109,7 @@ impl Past {
         let missed_at = writer.number(MISSED_KEYS)?.map(|ms| LogTime(ms as i64));
         // Both numbers are on disk before anyone else sees them.
         writer.commit_notes()?;
-        let (required, held) = (writer.number(REQUIRED)?.unwrap_or(0), writer.held());
+        let held = writer.held();
         let name = name.to_owned();
         let is_sparse = writer.note(SPARSE).is_some();
         Ok(Self {
@@ -126,7 +122,6 @@ impl Past {
             identity,
             clock,
             is_sparse,
-            required,
             is_new: joining.is_some_and(|it| it != SERVING),
             is_proven: joining.is_none(),
             is_last_member: writer.note(LAST_MEMBER).is_some(),
@@ -166,7 +161,7 @@ impl Past {
         if let Some(number) = self.renamed_from {
             links.add_former(number, now);
         }
-        links.resume(&self.absences, self.is_sparse, self.required, now);
+        links.resume(&self.absences, self.is_sparse, now);
     }
 
     /// Gives the core what is on disk. The log must not change meanwhile.
@@ -315,8 +310,7 @@ mod tests {
         for_seeds(0..30, |seed| {
             let (mut random, disk, at) = (Random(hash(seed, 0)), disk(), now().at);
             let (mut name, mut numbers, mut identity) = ("a", Vec::new(), None);
-            let (mut joining, mut required, mut is_sparse, mut is_last) =
-                (Some(NEW), 0, false, false);
+            let (mut joining, mut is_sparse, mut is_last) = (Some(NEW), false, false);
             let mut has_stored = false;
             for start in 0..6 {
                 let old_name = name;
@@ -335,8 +329,8 @@ mod tests {
                     is_last = false;
                 }
                 assert_eq!(
-                    (Some(&past.number), past.required, past.is_sparse, past.is_last_member),
-                    (numbers.last(), required, is_sparse, is_last),
+                    (Some(&past.number), past.is_sparse, past.is_last_member),
+                    (numbers.last(), is_sparse, is_last),
                     "seed {seed}"
                 );
                 assert_eq!(
@@ -354,7 +348,6 @@ mod tests {
                     at,
                 ));
                 past.resume(&mut links, at);
-                assert!(!links.require(required, at), "seed {seed}: it has forgotten the format");
                 assert_eq!(links.members().count(), 1, "seed {seed}: an old name is still listed");
                 if name != old_name {
                     let original = record_of(old_name, numbers[numbers.len() - 2]);
@@ -374,12 +367,10 @@ mod tests {
                 let note = links.members().encode(at);
                 identity = Identity::from_note(note.clone());
                 writer.set_note(MEMBERS, note);
-                (required, is_sparse, is_last) = (start as u64, random.chance(2), random.chance(2));
+                (is_sparse, is_last) = (random.chance(2), random.chance(2));
                 joining = [joining, joining.and(Some(SERVING)), None][random.below(3) as usize];
                 let flags = [(SPARSE, is_sparse.then_some(1)), (LAST_MEMBER, is_last.then_some(1))];
-                for (note, number) in
-                    flags.into_iter().chain([(JOINING, joining), (REQUIRED, Some(required))])
-                {
+                for (note, number) in flags.into_iter().chain([(JOINING, joining)]) {
                     match number {
                         Some(number) => writer.set_number(note, number),
                         None => writer.set_note(note, Bytes::new()),

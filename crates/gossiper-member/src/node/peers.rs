@@ -12,10 +12,6 @@ use crate::format::zone::ZoneId;
 pub(super) enum Connection {
     Down,
     Up,
-    /// It is up, but the peer knows no packets of [format](crate::format::record::FORMAT) 5.
-    Older,
-    /// It is up, but the peer answers no queries. See [`Event::Outdated`](crate::cluster::links::Event).
-    Outdated,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -23,25 +19,10 @@ pub(super) struct Peer {
     pub(super) connection: Connection,
     /// When the connection got into this state.
     pub(super) since: Instant,
-    /// Whether it is up, and understands notices and direct copies.
-    takes_shortcuts: bool,
 }
 
 impl Peer {
     pub(super) fn is_up(&self) -> bool {
-        self.connection != Connection::Down
-    }
-
-    pub(super) fn is_outdated(&self) -> bool {
-        self.connection == Connection::Outdated
-    }
-
-    pub(super) fn answers_queries(&self) -> bool {
-        matches!(self.connection, Connection::Up | Connection::Older)
-    }
-
-    /// Whether it keeps idempotency keys without their messages.
-    pub(super) fn keeps_attempts(&self) -> bool {
         self.connection == Connection::Up
     }
 }
@@ -61,25 +42,7 @@ pub(super) struct Peers {
 
 impl Peers {
     pub(super) fn set(&mut self, number: NodeId, connection: Connection, since: Instant) {
-        self.by_number.insert(number, Peer { connection, since, takes_shortcuts: false });
-    }
-
-    /// The peer that has just connected understands notices and direct copies.
-    pub(super) fn allow_shortcuts(&mut self, number: NodeId) {
-        self.by_number.entry(number).and_modify(|peer| peer.takes_shortcuts = true);
-    }
-
-    pub(super) fn takes_shortcuts(&self, number: NodeId) -> bool {
-        self.get(number).is_some_and(|peer| peer.takes_shortcuts)
-    }
-
-    /// The peer that has just connected is [older](Connection::Older), or even outdated.
-    pub(super) fn set_older(&mut self, number: NodeId) {
-        if let Some(peer) =
-            self.by_number.get_mut(&number).filter(|it| it.connection == Connection::Up)
-        {
-            peer.connection = Connection::Older;
-        }
+        self.by_number.insert(number, Peer { connection, since });
     }
 
     pub(super) fn remove(&mut self, number: NodeId) {
@@ -162,9 +125,5 @@ impl Peers {
 
     pub(super) fn is_connected(&self, number: NodeId) -> bool {
         self.get(number).is_some_and(|peer| peer.is_up())
-    }
-
-    pub(super) fn is_outdated(&self, number: NodeId) -> bool {
-        self.get(number).is_some_and(|peer| peer.is_outdated())
     }
 }

@@ -157,8 +157,7 @@ impl Predecessors {
                 Some(request) if now - request.since < request.patience => continue,
                 Some(request) => (1, PATIENCE_MAX.min(2 * request.patience)),
             };
-            let able =
-                |peer| Some((peer, cx.peers.get(peer).filter(|it| it.answers_queries())?.since));
+            let able = |peer| Some((peer, cx.peers.get(peer).filter(|it| it.is_up())?.since));
             let Some((peer, connected)) =
                 self.source.into_iter().chain([last.origin]).find_map(able)
             else {

@@ -56,9 +56,7 @@ impl Roster {
     }
 
     fn retire_streams(&self, cx: &mut Context, members: &Members) {
-        // Earlier versions list all streams, so their summaries would never agree.
-        let has_outdated = cx.peers.iter().any(|(_, peer)| peer.is_outdated());
-        let spent_max = if has_outdated { usize::MAX } else { self.limits.spent_streams };
+        let spent_max = self.limits.spent_streams;
         let is_member = |number| members.contains(number);
         let mut done = cx.core.retire_among(spent_max, usize::MAX, is_member);
         // Peers list the newly retired streams until their own sweeps. If the node dropped those streams now, it would take
@@ -73,7 +71,7 @@ impl Roster {
     }
 }
 
-/// Earlier versions don't introduce their streams, so those get their names from the member list.
+/// The streams that early versions have stored lack an introduction, so they get their names from the member list.
 fn name_streams(cx: &mut Context, members: &Members) {
     let mut sources = cx.log.sources();
     for held in cx.core.held() {

@@ -8,10 +8,9 @@ use bytes::Bytes;
 use gossiper_core::NodeId;
 use gossiper_member::cluster::members::Status;
 use gossiper_member::format::census::{
-    CENSUSES, Census, Kind, NAME_BYTES_MAX, NAMES_MAX, Tally, Wanted, fit,
+    Census, Kind, NAME_BYTES_MAX, NAMES_MAX, Tally, Wanted, fit,
 };
-use gossiper_member::format::survey::{ASKED_MAX, Question};
-use gossiper_member::node::{Answer, Input, RollCall, RollStep, Standing, Subscribers};
+use gossiper_member::node::{Input, RollCall, RollStep, Standing, Subscribers};
 use tokio::sync::mpsc;
 use tokio::time::sleep_until;
 
@@ -114,31 +113,19 @@ impl Gossiper {
         mut add: impl FnMut(Tally) -> Result<(), CensusError>,
     ) -> Result<(), CensusError> {
         let (tallies_in, mut tallies) = mpsc::unbounded_channel();
-        let (reports_in, mut reports) = mpsc::unbounded_channel::<Answer>();
         let (mut has_changed, end) = self.0.links.watch();
         let (me, started) = self.own_status().unzip();
         let mut call = RollCall::new(started.unwrap_or_else(Instant::now), Instant::now());
-        let (mut arrived, mut reported) = (Vec::new(), Vec::new());
+        let mut arrived = Vec::new();
         loop {
             match call.step(&self.standings(), Instant::now()) {
-                RollStep::Ask { mut doubtful } => {
+                RollStep::Ask => {
                     let (census, tallies) = (census.clone(), tallies_in.clone());
                     self.command(Command::Input(Input::Census { census, tallies }, None))?;
-                    if doubtful.is_empty() {
-                        continue;
-                    }
-                    if doubtful.len() > ASKED_MAX {
-                        // This asks all members.
-                        doubtful.clear();
-                    }
-                    let question = Question { members: doubtful, ..Question::default() };
-                    let answers = reports_in.clone();
-                    self.command(Command::Input(Input::Survey { question, answers }, None))?;
                 }
                 RollStep::Wait(until) => tokio::select! {
                     biased;
                     _ = tallies.recv_many(&mut arrived, usize::MAX) => {}
-                    _ = reports.recv_many(&mut reported, usize::MAX) => {}
                     () = end.cancelled() => return Err(Closed.into()),
                     Ok(()) = has_changed.changed() => {}
                     () = sleep_until(until.into()) => {}
@@ -154,9 +141,6 @@ impl Gossiper {
                     add(tally)?;
                 }
             }
-            for answer in reported.drain(..) {
-                call.on_report(answer.from, answer.received);
-            }
         }
     }
 
@@ -169,18 +153,7 @@ impl Gossiper {
     }
 
     fn standings(&self) -> Vec<(NodeId, Standing)> {
-        let outdated = BTreeSet::from_iter(self.0.links.outdated(CENSUSES));
-        let standing = |status: &Status<'_>| {
-            if outdated.contains(&status.member.name) {
-                Standing::Outdated
-            } else if status.is_connected {
-                Standing::Direct
-            } else if status.is_up {
-                Standing::Relayed
-            } else {
-                Standing::Down
-            }
-        };
+        let standing = |it: &Status<'_>| if it.is_up { Standing::Up } else { Standing::Down };
         let links = &self.0.links;
         links.with_members(|all| all.status().map(|it| (it.member.number, standing(&it))).collect())
     }

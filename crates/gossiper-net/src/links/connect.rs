@@ -173,8 +173,7 @@ impl Links {
         reader: Packets,
         is_dialer: bool,
     ) -> Result<Opened, Error> {
-        let (number, format, proofs) =
-            (greeting.member.number, greeting.format, greeting.proofs.clone());
+        let (number, proofs) = (greeting.member.number, greeting.proofs.clone());
         let (id, now) = (connection.stable_id(), Instant::now());
         let mut state = self.state();
         // The secrets may have changed since the greetings.
@@ -195,7 +194,7 @@ impl Links {
         let connected = state.links.connected(id, greeting, is_dialer, now);
         let connected = state.note_greeting(&name, run, id, connected, now);
         let opened = connected.map(|peer| {
-            let (wire, queue) = Wire::new(connection.clone(), peer, format, proofs);
+            let (wire, queue) = Wire::new(connection.clone(), peer, proofs);
             if is_dialer {
                 wire.send(Packet::Proofs(self.proofs(&connection)));
             }

@@ -44,8 +44,6 @@ pub(super) fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>
 pub(super) struct Wire {
     pub(super) connection: Connection,
     pub(super) peer: NodeId,
-    /// The newest [format](crate::record::FORMAT) of messages that the peer reads.
-    pub(super) format: u64,
     /// They show which secrets the peer has.
     pub(super) proofs: Vec<[u8; 32]>,
     /// If this is dropped, the peer still gets what waits, and then the connection ends.
@@ -78,12 +76,11 @@ impl Wire {
     pub(super) fn new(
         connection: Connection,
         peer: NodeId,
-        format: u64,
         proofs: Vec<[u8; 32]>,
     ) -> (Self, mpsc::Receiver<Packet>) {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
         let (shared, shortest_trip) = (Arc::default(), ShortestTrip::of(&connection));
-        (Self { connection, peer, format, proofs, queue, shared, shortest_trip }, waiting)
+        (Self { connection, peer, proofs, queue, shared, shortest_trip }, waiting)
     }
 
     /// Queues a packet, unless the peer reads too slowly.

@@ -109,14 +109,9 @@ impl Node {
             Input::Received { from: NodeId(peer), packet: Packet::Has { query }, .. } => {
                 format!("{query} from {peer}")
             }
-            Input::Member(
-                Event::Outdated(_)
-                | Event::OffersNoValues(_)
-                | Event::TakesShortcuts(_)
-                | Event::Shape(_)
-                | Event::Zone(..)
-                | Event::Zoning(_),
-            ) => Box::pin(self.next()).await,
+            Input::Member(Event::Shape(_) | Event::Zone(..) | Event::Zoning(_)) => {
+                Box::pin(self.next()).await
+            }
             Input::Arriving { .. } => Box::pin(self.next()).await,
             event => panic!("unexpected: {event:?}"),
         }
@@ -455,7 +450,7 @@ async fn a_peer_that_does_not_read_loses_packets_but_not_the_member_list() {
             Input::Member(Event::Known(NodeId(3))) => knows_c = true,
             // If b and c both dial, one connection replaces the other.
             Input::Member(Event::Up(NodeId(3)) | Event::Down(NodeId(3))) => {}
-            Input::Member(Event::TakesShortcuts(_)) | Input::Arriving { .. } => {}
+            Input::Arriving { .. } => {}
             event => panic!("{event:?}"),
         }
     }

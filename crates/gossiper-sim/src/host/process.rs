@@ -347,9 +347,6 @@ impl Process {
                     self.links.set_storing(is_storing, self.now.at);
                     self.has_changes = true;
                 }
-                Output::Require(format) => {
-                    self.has_changes |= self.links.require(format, self.now.at)
-                }
             }
         }
     }

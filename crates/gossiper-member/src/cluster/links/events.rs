@@ -7,8 +7,6 @@ use gossiper_core::{NodeId, Shape};
 
 use super::{Link, Links};
 use crate::cluster::members::{Members, Zoning};
-use crate::format::meaning::MEANINGS;
-use crate::format::values::VALUES;
 use crate::format::zone::ZoneId;
 
 /// News about another member. `Known` comes first, `Left` last, and each `Up` is followed by a
@@ -27,12 +25,6 @@ pub enum Event {
     Left(NodeId),
     /// There is a connection to a member. If another one replaces it, it goes down in between.
     Up(NodeId),
-    /// The member that has just come up runs version 0.2 or earlier, which answers no searches.
-    Outdated(NodeId),
-    /// The member that has just come up sends values only as a part of the history.
-    OffersNoValues(NodeId),
-    /// The member that has just come up understands notices and direct copies.
-    TakesShortcuts(NodeId),
     /// There is no connection to a member anymore.
     Down(NodeId),
 }
@@ -106,16 +98,6 @@ impl Links {
             }
             if is_up.is_some() && was_up != Some(is_up) {
                 events.push(Event::Up(number));
-                let format = self.links[&number].format;
-                if format < MEANINGS {
-                    events.push(Event::Outdated(number));
-                }
-                if format < VALUES {
-                    events.push(Event::OffersNoValues(number));
-                }
-                if self.links[&number].takes_shortcuts {
-                    events.push(Event::TakesShortcuts(number));
-                }
             }
         }
         self.told = now;

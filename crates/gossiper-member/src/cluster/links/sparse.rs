@@ -15,7 +15,6 @@ use gossiper_core::{NodeId, Shape};
 
 use super::{Links, Output, Reason};
 use crate::cluster::members::{Key, Member, Zoning};
-use crate::format::record::SPARSE;
 use crate::model::random::hash;
 
 /// Up to the first size, a cluster is a full mesh, and above the second one it isn't. In between, it
@@ -106,7 +105,7 @@ impl Links {
             (self.sparse, self.was_sparse) =
                 (is_sparse.then(|| Sparse { news, ..Sparse::default() }), is_sparse);
             if !is_sparse {
-                self.say_needs(|_| true, now);
+                self.say_needs(|_| true);
                 self.dial_members(now);
             }
         }
@@ -124,8 +123,7 @@ impl Links {
         };
         let has_zones = self.members.zoning() == Zoning::Active;
         let is_near = |it: &Member| !has_zones || it.zone() == self.members.me().zone();
-        let relays = |it: &Member| is_up(it) && !self.is_old(it);
-        let before = self.members.others().filter(|it| it.number < me && is_near(it) && relays(it));
+        let before = self.members.others().filter(|it| it.number < me && is_near(it) && is_up(it));
         let mut before = Vec::from_iter(before.map(|member| member.number));
         before.sort_unstable();
         let uplink = uplink(me, &before);
@@ -143,14 +141,14 @@ impl Links {
             needed.extend(self.partners(RINGS, is_near, is_up));
             if uplink.is_none() {
                 needed
-                    .extend(borders(self.members.others().filter(|it| !is_near(it) && relays(it))));
+                    .extend(borders(self.members.others().filter(|it| !is_near(it) && is_up(it))));
             }
         }
         self.dial_only(&needed, now);
         self.flood();
         // The old connections serve until the new uplink is there.
         let is_attached = uplink.is_none_or(|uplink| self.links.contains_key(&uplink));
-        self.say_needs(|link| needed.contains(&link.key) || link.is_needed && !is_attached, now);
+        self.say_needs(|link| needed.contains(&link.key) || link.is_needed && !is_attached);
         if let Some(sparse) = &mut self.sparse {
             sparse.uplink = if is_attached { uplink } else { sparse.uplink };
         }
@@ -174,17 +172,11 @@ impl Links {
             Vec::from_iter(others.map(|it| (hash(it.number.0, ring).wrapping_sub(own), it)));
         ring.sort_unstable_by_key(|&(distance, member)| (distance, member.number));
         let ring = ring.iter().map(|&(_, member)| member);
-        let passed = ring.clone().take_while(|it| !is_up(it) || self.is_old(it));
-        let (old, down): (Vec<_>, Vec<_>) = passed.partition(|it| self.is_old(it));
-        let mut up = ring.filter(|it| is_up(it) && !self.is_old(it)).peekable();
+        let down = Vec::from_iter(ring.clone().take_while(|it| !is_up(it)));
+        let mut up = ring.filter(|it| is_up(it)).peekable();
         let is_found = up.peek().is_some_and(|it| self.links.contains_key(&it.number));
         let up = up.take(if is_found { 1 } else { SEARCHED_MAX.min(down.len() + 1) });
-        down.into_iter().take(RETRIED_MAX).chain(old).chain(up).map(|member| member.key).collect()
-    }
-
-    /// Earlier versions connect to all members, watch none, and forward large messages on other trees.
-    fn is_old(&self, member: &Member) -> bool {
-        self.links.get(&member.number).is_some_and(|link| link.format < SPARSE)
+        down.into_iter().take(RETRIED_MAX).chain(up).map(|member| member.key).collect()
     }
 
     /// Connects to a member for a while, because it has messages that no peer has.
@@ -195,35 +187,27 @@ impl Links {
         self.reshape(now);
     }
 
-    /// Passes news on to all peers. Earlier versions are everyone's peers, and hear it from the nodes that need them.
+    /// Passes news on to all peers.
     fn flood(&mut self) {
         let news = self.sparse.as_mut().map(|it| mem::take(&mut it.news)).unwrap_or_default();
         let news = Vec::from_iter(
             news.iter().filter_map(|(name, from)| Some((self.members.get(name)?, *from))),
         );
-        for (&to, link) in &self.links {
+        for &to in self.links.keys() {
             let members =
                 Vec::from_iter(news.iter().filter(|it| it.1 != Some(to)).map(|it| it.0.clone()));
-            if !members.is_empty() && (link.format >= SPARSE || link.is_needed) {
+            if !members.is_empty() {
                 self.outputs.push(Output::Tell { to, members });
             }
         }
     }
 
-    fn say_needs(&mut self, needs: impl Fn(&super::Link) -> bool, now: Instant) {
-        let mut uninformed = Vec::new();
+    fn say_needs(&mut self, needs: impl Fn(&super::Link) -> bool) {
         for (&to, link) in &mut self.links {
             if link.is_needed != needs(link) {
                 link.is_needed = !link.is_needed;
                 self.outputs.push(Output::Need { to, is_needed: link.is_needed });
-                if link.is_needed && link.format < SPARSE {
-                    uninformed.push(to);
-                }
             }
-        }
-        // While the rings were changing, an earlier version may have had no partner to tell it the news.
-        for to in uninformed {
-            self.tell_everything(to, now);
         }
     }
 

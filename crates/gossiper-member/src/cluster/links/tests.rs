@@ -165,9 +165,9 @@ fn nodes_that_know_one_address_each_find_all_others() {
     assert_eq!([a, b, c].map(|node| cluster.connected(node)), [[2, 3], [1, 3], [1, 2]]);
     let records = |node: usize| cluster.nodes[node].members.records().collect::<Vec<_>>();
     assert_eq!([records(a), records(b)], [records(b), records(c)]);
-    use Event::{Known, TakesShortcuts, Up};
+    use Event::{Known, Up};
     let events = cluster.nodes[a].events();
-    let joined = |peer| [Known(peer), Up(peer), TakesShortcuts(peer)];
+    let joined = |peer| [Known(peer), Up(peer)];
     assert_eq!(events, [NodeId(2), NodeId(3)].map(joined).concat());
 }
 
@@ -214,10 +214,7 @@ fn a_restarted_node_replaces_its_old_connection() {
     // The old one can't come back.
     cluster.connect(new, a).unwrap();
     assert_eq!(cluster.connect(old, a), Err(Reason::Replaced));
-    assert_eq!(
-        cluster.nodes[a].events(),
-        [Event::Down, Event::Up, Event::TakesShortcuts].map(|event| event(NodeId(2)))
-    );
+    assert_eq!(cluster.nodes[a].events(), [Event::Down, Event::Up].map(|event| event(NodeId(2))));
 }
 
 #[test]
@@ -270,10 +267,7 @@ fn a_new_connection_refutes_a_removal() {
     let mut cluster = hearsay(Member { has_left: true, ..member("n1", 1) });
     let restarted = cluster.start("n1", 1, 2, &[]);
     cluster.connect(restarted, 0).unwrap();
-    assert_eq!(
-        cluster.nodes[0].events(),
-        [Event::Down, Event::Up, Event::TakesShortcuts].map(|event| event(NodeId(1)))
-    );
+    assert_eq!(cluster.nodes[0].events(), [Event::Down, Event::Up].map(|event| event(NodeId(1))));
 }
 
 #[test]
@@ -476,7 +470,7 @@ fn a_member_whose_removal_has_made_a_full_mesh_takes_that_shape_when_it_is_back(
     for (me, end, was_sparse) in [(0, last, false), (last, last + 1, true)] {
         let listed = |number| member(&format!("n{number}"), number);
         let mut node = Links::new(listed(me), 1, (0..end).map(listed).collect(), me, cluster.now);
-        node.resume(&Absences::default(), was_sparse, 0, cluster.now);
+        node.resume(&Absences::default(), was_sparse, cluster.now);
         cluster.nodes.push(node);
     }
     assert_eq!([0, 1].map(|node| cluster.nodes[node].is_sparse()), [false, true]);

@@ -138,7 +138,7 @@ fn zoned(name: &str, number: u64, zone: &str) -> Member {
     member(name, number).in_zone(zone.parse().ok())
 }
 
-/// The record as an earlier release forwards it.
+/// The record as an earlier release has stored it.
 fn stripped(member: Member) -> Member {
     Member { placement: Default::default(), ..member }
 }
@@ -204,17 +204,13 @@ fn a_member_corrects_a_wrong_zone_of_itself() {
 }
 
 #[test]
-fn zones_shape_the_tree_only_without_older_members_and_up_to_a_limit() {
+fn zones_shape_the_tree_only_up_to_a_limit() {
     let now = Instant::now();
     assert_eq!(Members::new(zoned("a", 1, ""), Vec::new(), now).zoning(), Zoning::Unused);
     let mut a = Members::new(zoned("a", 1, "eu"), vec![zoned("b", 2, "us")], now);
     a.set_connected(NodeId(2), true, now);
     assert_eq!(a.zoning(), Zoning::Active);
-    // b goes back to an earlier release.
-    a.learn_first_hand(member("b", 2), now);
-    assert_eq!((a.zoning(), zone_of(&a, 2)), (Zoning::AwaitsUpgrade, ""));
-    a.set_connected(NodeId(2), false, now);
-    for number in 3..=66 {
+    for number in 3..=65 {
         assert_eq!(a.zoning(), Zoning::Active);
         a.learn(zoned(&format!("n{number}"), number, &number.to_string()), now);
     }

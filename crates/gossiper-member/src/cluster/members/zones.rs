@@ -5,21 +5,19 @@ use std::collections::BTreeSet;
 use gossiper_core::NodeId;
 
 use super::{Member, Members};
-use crate::format::zone::{Claim, Zone};
+use crate::format::zone::Zone;
 use crate::model::random::hash;
 
 /// The most zones that shape the tree. Each zone's border node has a connection to all others.
 const ZONES_MAX: usize = 64;
 
-/// Whether zones shape the tree. Nodes agree on this if they agree on which members are up. Otherwise,
+/// Whether zones shape the tree. Nodes agree on this if they agree on the member list. Otherwise,
 /// anti-entropy brings what their different trees miss.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Zoning {
     /// No member has a zone.
     #[default]
     Unused,
-    /// A member that is up knows no zones, and would forward messages along another tree.
-    AwaitsUpgrade,
     /// There are more than 64 zones.
     TooMany,
     /// Each zone has a tree of its own.
@@ -31,9 +29,6 @@ impl Zoning {
     pub(crate) fn log(self) {
         match self {
             Self::Unused => {}
-            Self::AwaitsUpgrade => {
-                tracing::info!("messages follow zones once all running members are upgraded");
-            }
             Self::TooMany => tracing::warn!(
                 "messages ignore zones, because there are more than {ZONES_MAX}: give the nodes of \
                  a site the same zone"
@@ -51,8 +46,6 @@ impl Members {
             Zoning::Unused
         } else if zones.len() > ZONES_MAX {
             Zoning::TooMany
-        } else if self.status().any(|it| it.is_up && it.member.placement.claim == Claim::Unaware) {
-            Zoning::AwaitsUpgrade
         } else {
             Zoning::Active
         }
@@ -65,7 +58,7 @@ impl Members {
 
     /// Two lists with the same hash agree on the zones of all members that haven't left.
     ///
-    /// The [hash of the list](Self::hash) leaves zones out, so that earlier releases get the same.
+    /// The [hash of the list](Self::hash) leaves zones out.
     pub fn zones_hash(&self) -> u64 {
         let placed = self.status().map(|it| it.member).filter(|it| it.placement.revision > 0);
         let hashes = placed.map(|member| {

@@ -10,7 +10,7 @@ use crate::format::fields::{Malformed, Reader, put_ids};
 
 const ARRIVING: u64 = 1;
 const COMING: u64 = 2;
-const WAITING: u64 = 3;
+const AWAITING: u64 = 3;
 const SLOW: u64 = 4;
 const SERVED: u64 = 5;
 const UNDER_WAY: u64 = 6;
@@ -23,7 +23,6 @@ pub(super) fn put(out: &mut Vec<u8>, notice: &Notice) {
     match notice {
         Notice::Arriving { arrived } => put_numbers(out, NOTICE, [ARRIVING, 0, *arrived as u64]),
         Notice::Coming => put_numbers(out, NOTICE, [COMING]),
-        Notice::Waiting => put_numbers(out, NOTICE, [WAITING]),
         Notice::Slow { to, rumors, pace } => {
             put_numbers(out, NOTICE, [SLOW, to.0, pace.as_micros() as u64]);
             put_ids(out, RUMORS, rumors);
@@ -33,8 +32,7 @@ pub(super) fn put(out: &mut Vec<u8>, notice: &Notice) {
             put_ids(out, RUMORS, rumors);
         }
         Notice::UnderWay { pushed, repaired } => put_names(out, UNDER_WAY, pushed, repaired),
-        // Version 0.12 skips the ids, and leaves out all recent large rumors.
-        Notice::Awaiting { pushed, repaired } => put_names(out, WAITING, pushed, repaired),
+        Notice::Awaiting { pushed, repaired } => put_names(out, AWAITING, pushed, repaired),
         _ => unreachable!("the core has the same version as this crate"),
     }
 }
@@ -54,8 +52,7 @@ pub(super) fn take(reader: Reader) -> Result<Option<Notice>, Malformed> {
     Ok(Some(match kind {
         ARRIVING => Notice::Arriving { arrived: amount as usize },
         COMING => Notice::Coming,
-        WAITING if rumors.is_empty() && repaired.is_empty() => Notice::Waiting,
-        WAITING => Notice::Awaiting { pushed: rumors, repaired },
+        AWAITING => Notice::Awaiting { pushed: rumors, repaired },
         UNDER_WAY => Notice::UnderWay { pushed: rumors, repaired },
         SLOW => Notice::Slow { to, rumors, pace },
         SERVED => Notice::Served { to, rumors },

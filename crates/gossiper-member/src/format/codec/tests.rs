@@ -138,11 +138,11 @@ fn packet() -> impl Strategy<Value = Packet> {
         1 => (any::<[u64; 3]>(), vec(digest(), 0..3)).prop_map(|([query, count, bytes], lacking)| {
             let capacity = (query % 2 == 0).then_some(Capacity { age_ms: query, count, bytes, total: u64::MAX });
             let (previews, awaited) = (lacking.iter().take(1).cloned().collect(), lacking.iter().skip(1).cloned().collect());
-            let custody = [None, Some(Custody::Leaving), Some(Custody::Memory), Some(Custody::Disk)][count as usize % 4];
+            let custody = [Custody::Leaving, Custody::Memory, Custody::Disk][count as usize % 3];
             let headrooms = Vec::from_iter(capacity.map(|limits| Headroom { limits, bytes, oldest_ms: count, full_room: (count % 2 == 0).then_some(bytes) }));
             let evicted = lacking.iter().map(|it| Evicted { room: bytes, may_be_missed: count % 2 == 0, rumors: vec![it.clone()] }).collect();
             let unaccounted = lacking.iter().skip(count as usize % 3).cloned().collect();
-            Packet::Audited { query, inventory: Inventory { lacking, previews, awaited, custody, unaccounted, headrooms, evicted, sizes: vec![Size { count, bytes, capacity }] } }
+            Packet::Audited { query, inventory: Inventory { lacking, previews, awaited, custody, unaccounted, headrooms, evicted } }
         }),
         1 => (any::<(u64, u64)>(), -1_i64 << 40..1).prop_map(|((elder, secret), ms)| {
             Packet::Identity(Identity::infer([NodeId(elder)], [Fingerprint(secret)], ms))
@@ -156,7 +156,6 @@ fn packet() -> impl Strategy<Value = Packet> {
             Packet::Searched(Searched { query, has_any, has_evicted, has_damaged, attribution, predecessors })
         }),
         1 => vec(digest(), 0..3).prop_map(Packet::Repeat),
-        1 => vec(digest(), 0..3).prop_map(Packet::RepeatWhole),
         1 => (option::of(name()), vec(any::<u64>().prop_map(NodeId), 0..3))
             .prop_map(|(message, members)| Packet::Survey(Question { query: 1, message, members })),
         1 => any::<([u64; 6], bool)>().prop_map(|([query, time_us, count, delivered, published, age_us], holds)| {
@@ -173,10 +172,10 @@ fn packet() -> impl Strategy<Value = Packet> {
         }),
         1 => any::<bool>().prop_map(Packet::Need),
         1 => vec((name(), (1..300_usize).prop_map(record)), 0..4).prop_map(Packet::Copies),
-        1 => (any::<[u64; 2]>(), vec(name(), 0..3), 0..5_usize).prop_map(|([to, micros], rumors, kind)| {
+        1 => (any::<[u64; 2]>(), vec(name(), 0..3), 0..6_usize).prop_map(|([to, micros], rumors, kind)| {
             let (to, pace) = (NodeId(to), Duration::from_micros(micros));
             let slow = Notice::Slow { to, rumors: rumors.clone(), pace };
-            let all = [Notice::Arriving { arrived: 70_000 }, Notice::Coming, Notice::Waiting, slow, Notice::UnderWay { pushed: rumors.clone(), repaired: Vec::new() }, Notice::Awaiting { pushed: Vec::new(), repaired: [&rumors[..], &[RumorId { origin: to, incarnation: 1, sequence: 1 }]].concat() }, Notice::Served { to, rumors }];
+            let all = [Notice::Arriving { arrived: 70_000 }, Notice::Coming, slow, Notice::UnderWay { pushed: rumors.clone(), repaired: Vec::new() }, Notice::Awaiting { pushed: Vec::new(), repaired: [&rumors[..], &[RumorId { origin: to, incarnation: 1, sequence: 1 }]].concat() }, Notice::Served { to, rumors }];
             Packet::Notice(all[kind].clone())
         }),
         1 => (any::<(u64, u64)>(), name()).prop_map(|(number, id)| {

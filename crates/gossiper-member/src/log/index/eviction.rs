@@ -79,7 +79,7 @@ impl Log {
 }
 
 /// How many of `max` bytes the short-lived messages may take, if the other messages have `long` bytes.
-pub(super) fn short_lived_max(max: u64, long: u64) -> u64 {
+fn short_lived_max(max: u64, long: u64) -> u64 {
     max.saturating_sub(long).max(max / SHORT_LIVED_PARTS)
 }
 

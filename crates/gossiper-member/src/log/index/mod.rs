@@ -74,7 +74,7 @@ use overflow::Overflow;
 use room::Room;
 use shortage::Shortage;
 use sources::Sources;
-use space::{NearlyFull, Quota};
+use space::Quota;
 use tail::{Tails, Visible};
 use topic::Shown;
 use topics::Topics;
@@ -139,8 +139,6 @@ pub(crate) struct Index {
     shortage: Shortage,
     /// Whether the log is only in memory.
     has_payloads: bool,
-    /// See [`Log::set_nearly_full`].
-    pub(crate) nearly_full: Option<NearlyFull>,
     /// A copy of the writer's settings. A node compares them with those of its peers before it leaves.
     pub(crate) retentions: Retentions,
     pub(crate) other_removals: OtherRemovals,
@@ -400,7 +398,8 @@ impl Log {
     }
 
     /// Whether the message at this place in the core is [bare](Form::Bare).
-    pub fn is_bare(&self, place: usize) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_bare(&self, place: usize) -> bool {
         let messages = &self.lock().messages;
         messages.offset(place).is_some_and(|offset| messages.form(offset) == Form::Bare)
     }

@@ -3,20 +3,17 @@
 //! Messages can be [evicted](super::eviction), and [pinned](Pinned) data can't. Both are shared by max-min fairness: the
 //! largest topics give way, and a topic below the [fair size](super::sizes::Histogram::fair_size) is left alone.
 
-use std::collections::BTreeMap;
 use std::iter::Sum;
 use std::mem;
 use std::ops::{AddAssign, SubAssign};
 
 use super::age::Second;
-use super::eviction::short_lived_max;
 use super::sizes::{Ranking, Scale};
 use super::topic::{Life, Topic};
 use super::{Index, Log};
 use crate::format::meaning::Meaning;
 use crate::format::reader::ACKNOWLEDGED;
 use crate::format::record::Record;
-use crate::model::retention::Margin;
 use crate::model::selection::INTERNAL;
 
 /// The bytes of the messages that no limit removes, because keys depend on them.
@@ -87,15 +84,6 @@ pub struct Quota {
     pub topic_max: Option<u64>,
 }
 
-/// The state of a node that will soon evict messages.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct NearlyFull {
-    /// The narrowest margin within which it is full.
-    pub(crate) margin: Margin,
-    /// From which size on a topic is about to lose messages, for each kind of message.
-    pub(crate) evicts_from: [u64; 2],
-}
-
 impl Log {
     /// The data that no limit removes.
     pub fn pinned(&self) -> Pinned {
@@ -126,33 +114,6 @@ impl Log {
         let topic_max =
             limit.map(|limit| index.topics.sizes(Scale::Records).pinned.fair_size(limit));
         mem::replace(&mut index.quota, Quota { share, topic_max }).topic_max.is_some()
-    }
-
-    /// Notes whether the node will soon evict messages, because its volume or its total limit is nearly used up.
-    pub(crate) fn set_nearly_full(&self, margin: Option<Margin>) {
-        let mut index = self.lock();
-        index.nearly_full = margin.map(|margin| {
-            let [long, short] =
-                [Life::Long, Life::Short].map(|life| index.ranking(Scale::Records, life).bytes());
-            let max = long + short - (long + short) / 20;
-            let short = short.min(short_lived_max(max, long));
-            let share = |life| if life == Life::Short { short } else { max - short };
-            let evicts_from =
-                Life::ALL.map(|life| index.ranking(Scale::Records, life).fair_size(share(life)));
-            NearlyFull { margin, evicts_from }
-        });
-    }
-
-    /// For each size of the topics that the total limit is about to shrink, the time of their oldest message.
-    pub(crate) fn next_evictions(&self) -> BTreeMap<u64, Second> {
-        let mut index = self.lock();
-        let full = index.nearly_full.filter(|it| it.margin == Margin::Twentieth);
-        let Some(full) = full.filter(|_| index.retentions.total.is_some()) else {
-            return BTreeMap::new();
-        };
-        let ranking = index.ranking(Scale::Records, Life::Long);
-        let oldest = |size| ranking.oldest_of(size).map(|((time, _), _)| (size, time));
-        ranking.sizes_above(full.evicts_from[Life::Long as usize]).filter_map(oldest).collect()
     }
 
     /// Checks whether the quota allows this change of a key.

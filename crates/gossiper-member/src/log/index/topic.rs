@@ -36,7 +36,6 @@ mod short_lived;
 use duplicates::Requests;
 pub use loss::Discarded;
 pub(crate) use previous::{Lists, PreviousValues};
-pub(crate) use read::EDGE_MS;
 pub(crate) use short_lived::Life;
 
 /// The messages of a topic, and what follows from them.
@@ -81,8 +80,6 @@ struct Contents {
     loss_ends: Option<LogTime>,
     changes: Option<Box<Changes>>,
     requests: Option<Box<Requests>>,
-    /// The latest time of a message that retention has passed since the start.
-    cut: Option<Second>,
     /// When its newest message was published.
     newest: LogTime,
     /// See [`Times::date`].
@@ -433,14 +430,13 @@ impl Topic {
     }
 
     fn remove(&mut self, victim: Victim, fx: &mut Effects<'_>) {
-        let Contents { timeline, changes, cut, .. } = &mut **self.contents.get_or_insert_default();
+        let Contents { timeline, changes, .. } = &mut **self.contents.get_or_insert_default();
         match (victim, changes) {
             (Victim::ShortLived, _) => self.remove_short_lived(fx),
             (Victim::Previous(key), Some(changes)) => changes.release_previous(key, timeline, fx),
             (Victim::Previous(_), None) => unreachable!("a previous value belongs to a key"),
             (Victim::Oldest, _) => {
                 let item = timeline.take_oldest().expect("the caller has seen it");
-                *cut = Some(item.time).max(*cut);
                 self.pass(item, fx);
             }
         }

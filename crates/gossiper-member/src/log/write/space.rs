@@ -14,7 +14,6 @@ use crate::log::index::sizes::Scale;
 use crate::log::write::commit::SpaceTaken;
 use crate::log::{Entry, Freed, Pinned};
 use crate::model::bugs::Bug;
-use crate::model::retention::Margin;
 use crate::store::Store;
 
 mod full_volume;
@@ -159,15 +158,6 @@ impl Writer {
     pub(super) fn set_quota(&mut self) {
         let pinned = self.log.pinned();
         let space = self.space(pinned);
-        // A node that has just evicted a large message has that much room.
-        let is_at_total = |margin: Margin| {
-            self.retentions.total.is_some_and(|total| {
-                margin.reaches(pinned.bytes().min(total / 2) + self.log.bytes(), total - total / 20)
-            })
-        };
-        let has_no_space = space.as_ref().is_some_and(|it| it.is_nearly_full);
-        let mut margins = [Margin::Twentieth, Margin::Message].into_iter();
-        self.log.set_nearly_full(margins.find(|&it| has_no_space || is_at_total(it)));
         let half = space.as_ref().map(|space| space.half);
         let limit = space.as_ref().filter(|it| it.is_nearly_full && pinned.bytes() > it.half);
         let share = half.into_iter().chain(self.retentions.total.map(|total| total / 2)).min();

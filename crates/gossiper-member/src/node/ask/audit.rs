@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 use tokio::sync::oneshot;
 
-use crate::format::packet::{Custody, Evicted, Headroom, Inventory, Packet, Size};
+use crate::format::packet::{Custody, Evicted, Headroom, Inventory, Packet};
 use crate::log::write::commit::Task;
 use crate::model::bugs::Bug;
 use crate::model::id_set::IdSet;
@@ -26,10 +26,8 @@ pub struct Audited {
     pub previews: Vec<RumorId>,
     /// Those of them that have yet to reach it.
     pub awaited: Vec<RumorId>,
-    /// How much it keeps of each topic in the question.
-    pub sizes: Vec<Size>,
     /// See [`Inventory::custody`].
-    pub custody: Option<Custody>,
+    pub custody: Custody,
     /// See [`Inventory::unaccounted`].
     pub unaccounted: Vec<RumorId>,
     /// See [`Inventory::headrooms`].
@@ -79,8 +77,7 @@ impl Audits {
         self.open.retain(|_, (to, _)| *to != peer);
     }
 
-    /// The answer waits until everything is synced. `has_evicted` says whether a full volume has recently forced
-    /// messages out of this node.
+    /// The answer waits until everything is synced.
     pub(in crate::node) fn on_query(
         &self,
         cx: &mut Context,
@@ -88,17 +85,12 @@ impl Audits {
         query: u64,
         rumors: &[StreamDigest],
         topics: &[String],
-        has_evicted: bool,
     ) {
         if from != cx.me && cx.departures.is_leaving() && !Bug::LeaverConfirms.is_back() {
-            // Earlier versions don't read the custody, so the answer also says that no message has arrived.
+            // A wait for a write's reach doesn't read the custody, so the answer also says that no message has arrived.
             let (lacking, awaited) = (rumors.to_vec(), rumors.to_vec());
-            let inventory = Inventory {
-                lacking,
-                awaited,
-                custody: Some(Custody::Leaving),
-                ..Inventory::default()
-            };
+            let inventory =
+                Inventory { lacking, awaited, custody: Custody::Leaving, ..Inventory::default() };
             return cx.send(from, Packet::Audited { query, inventory });
         }
         let damaged = cx.log.damaged_ids();
@@ -110,46 +102,24 @@ impl Audits {
             ids_of(&lacking).partition(|id| damaged.contains(id));
         let awaited = digests_of(ids_of(&missing).chain(broken));
         let previews = digests_of(cx.log.previews_among(&intact));
-        let size = |topic: &String| {
-            let size = cx.log.size(topic);
-            Size { capacity: size.capacity.filter(|_| !has_evicted), ..size }
-        };
-        let sizes = topics.iter().take(AUDITED_MAX).map(size).collect();
         let headrooms = topics.iter().take(AUDITED_MAX).map(|it| cx.log.headroom(it)).collect();
-        let (custody, (unaccounted, evicted)) = (Some(self.custody), causes_of(cx, intact));
-        let inventory = Inventory {
-            lacking,
-            previews,
-            awaited,
-            sizes,
-            custody,
-            unaccounted,
-            headrooms,
-            evicted,
-        };
+        let (custody, (unaccounted, evicted)) = (self.custody, causes_of(cx, intact));
+        let inventory =
+            Inventory { lacking, previews, awaited, custody, unaccounted, headrooms, evicted };
         cx.batch.tasks.push(Task::StoreHidden);
         cx.batch.packets.push((from, Packet::Audited { query, inventory }));
     }
 
     pub(in crate::node) fn on_answer(&mut self, query: u64, inventory: Inventory) {
         let Some((_, answer)) = self.open.remove(&query) else { return };
-        let Inventory {
-            lacking,
-            previews,
-            awaited,
-            sizes,
-            custody,
-            unaccounted,
-            headrooms,
-            evicted,
-        } = inventory;
+        let Inventory { lacking, previews, awaited, custody, unaccounted, headrooms, evicted } =
+            inventory;
         let [lacking, previews, awaited, unaccounted] = [lacking, previews, awaited, unaccounted]
             .map(|it| ids_of(&it).take(AUDITED_MAX).collect());
         _ = answer.send(Audited {
             lacking,
             previews,
             awaited,
-            sizes,
             custody,
             unaccounted,
             headrooms,

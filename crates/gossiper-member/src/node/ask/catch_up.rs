@@ -17,7 +17,6 @@ use crate::log::write::commit::Publisher;
 use crate::model::ranges::{Ranges, StreamId};
 use crate::node::TICK;
 use crate::node::context::Context;
-use crate::node::peers::Connection;
 
 /// An application that waits.
 #[derive(Debug)]
@@ -58,7 +57,7 @@ impl CatchUp {
     fn on_frame(&mut self, cx: &Context, from: NodeId, frame: &Frame) {
         if let Some(streams) = &frame.streams
             && !self.digests.contains_key(&from)
-            && self.counts.get(&from).map_or(!reports(cx, from), |&it| frame.summary.count >= it)
+            && self.counts.get(&from).is_some_and(|&it| frame.summary.count >= it)
         {
             self.digests.insert(from, streams.clone());
             self.progressed = cx.now.at;
@@ -73,11 +72,6 @@ impl CatchUp {
         let skipped = self.skipped.get(&(rumors.origin, rumors.incarnation));
         skipped.is_some_and(|it| rumors.ranges().all(|(first, last)| it.gap_from(first) > last))
     }
-}
-
-/// Whether a peer is sure to answer a question for a report. Of an older one, any digest counts.
-fn reports(cx: &Context, peer: NodeId) -> bool {
-    cx.peers.get(peer).is_some_and(|it| it.connection == Connection::Up)
 }
 
 /// The waits of all applications.
@@ -148,7 +142,7 @@ impl CatchUps {
                 }
                 if peer.is_up() && catch_up.asked.get(&to).is_none_or(|&at| now - at >= TICK) {
                     catch_up.asked.insert(to, now);
-                    if reports(cx, to) && !catch_up.digests.contains_key(&to) {
+                    if !catch_up.digests.contains_key(&to) {
                         let question = Question { query: catch_up.query, ..Question::default() };
                         cx.send(to, Packet::Survey(question));
                     }

@@ -116,7 +116,7 @@ impl Inquiry {
 impl Poll {
     fn begin(cx: &mut Context, rumors: Vec<StreamDigest>, first_asked: Instant) -> Self {
         let query = cx.next_query();
-        let able = cx.peers.iter().filter(|(_, peer)| peer.answers_queries());
+        let able = cx.peers.connected();
         let silent = BTreeSet::from_iter(able.map(|(number, _)| number));
         for &to in &silent {
             cx.send(to, Packet::Search { query, rumors: rumors.clone() });
@@ -141,10 +141,10 @@ impl Poll {
             return cx.now.at - self.first_asked >= LAST_CALL;
         }
         let knows_members = !cx.peers.is_empty() || cx.now.at - cx.started >= CONNECTS_IN;
-        knows_members && cx.peers.iter().all(|(_, peer)| peer.answers_queries())
+        knows_members && cx.peers.iter().all(|(_, peer)| peer.is_up())
     }
 }
 
 fn connections(cx: &Context) -> impl Iterator<Item = (NodeId, bool, Instant)> {
-    cx.peers.iter().map(|(number, peer)| (number, peer.answers_queries(), peer.since))
+    cx.peers.iter().map(|(number, peer)| (number, peer.is_up(), peer.since))
 }

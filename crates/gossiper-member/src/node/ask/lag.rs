@@ -31,7 +31,7 @@ struct Waiting {
 impl Lags {
     pub(in crate::node) fn ask(&mut self, cx: &mut Context, answer: Answer) {
         let count = cx.core.rumor_count();
-        for (to, _) in cx.peers.iter().filter(|(_, peer)| peer.answers_queries()) {
+        for (to, _) in cx.peers.connected() {
             self.unanswered.insert(to);
             cx.outputs.push(Output::Send { to, packet: Packet::Count { count, asks: true } });
         }
@@ -75,8 +75,7 @@ impl Lags {
             return;
         }
         let places = cx.core.payload_count() as u64;
-        let can_tell = |member| cx.peers.get(member).is_some_and(|peer| !peer.is_outdated());
-        let known = self.had.iter().filter(|&(&member, _)| can_tell(member));
+        let known = self.had.iter().filter(|&(&member, _)| cx.peers.get(member).is_some());
         let lags = Vec::from_iter(known.map(|(&member, had)| (member, places - had)));
         for waiting in self.waiting.drain(..) {
             // The application may have stopped waiting.

@@ -3,9 +3,6 @@
 //! Retention can remove a message long before its key may be forgotten. So when a peer says that it no longer
 //! has messages that this node lacks, the node asks it for their keys. If that peer has missed some itself, the
 //! node asks the others, one at a time.
-//!
-//! A node of version 0.4.0 doesn't ask. So it lacks the keys of the messages that retention had removed before
-//! that node joined or was rolled back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -135,10 +132,7 @@ impl Recall {
     }
 
     fn ask_next_peer(&mut self, cx: &mut Context) {
-        // Older peers keep a message for as long as its key.
-        let may_know = |(number, peer): &(NodeId, Peer)| {
-            !self.asked.contains(number) && (!peer.is_up() || peer.keeps_attempts())
-        };
+        let may_know = |(number, _): &(NodeId, Peer)| !self.asked.contains(number);
         let unasked = Vec::from_iter(cx.peers.iter().filter(may_know));
         let connected = unasked.iter().filter(|(_, peer)| peer.is_up());
         let turn = |number: &NodeId| self.silent.iter().position(|peer| peer == number);

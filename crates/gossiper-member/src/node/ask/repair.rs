@@ -1,11 +1,11 @@
 //! Fetches copies of the messages that the disk has damaged.
 //!
-//! The node asks one peer, and all others if that one sends nothing. Members of version 0.3 and later answer.
+//! The node asks one peer, and all others if that one sends nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use gossiper_core::{Frame, Message, NodeId, Outbox, Rumor, RumorId, StreamDigest};
+use gossiper_core::{Frame, Message, NodeId, Outbox, RumorId, StreamDigest};
 
 use super::CONNECTS_IN;
 use crate::format::packet::Packet;
@@ -93,7 +93,7 @@ impl Repair {
             upto: 0,
             beyond: vec![(id.sequence, id.sequence)],
         }));
-        let able = cx.peers.iter().filter(|(_, peer)| peer.answers_queries());
+        let able = cx.peers.connected();
         let mut able = Vec::from_iter(able.map(|(number, _)| number));
         able.sort_by_key(|&peer| cx.peers.is_far(cx.me, peer));
         for to in able.into_iter().filter(|&to| round.asked.insert(to)).take(count) {
@@ -129,13 +129,11 @@ impl Repair {
 
     /// A peer wants the last message of each of these ranges, although it may have it.
     ///
-    /// Returns the frames for the peer. Unless the peer `knows_bare` values, it gets no bare copy of its own message: it
-    /// would take the missing payload for a [rollback](crate::node::rollback), and publish the expired value again.
+    /// Returns the frames for the peer.
     pub(in crate::node) fn on_query(
         cx: &mut Context,
         to: NodeId,
         ranges: &[StreamDigest],
-        knows_bare: bool,
     ) -> Vec<Frame> {
         if ranges.iter().any(|range| range.origin != to) {
             cx.send(to, Packet::Repeat(Vec::new()));
@@ -148,10 +146,6 @@ impl Repair {
             gossiper_core::Output::Send { message: Message::Frame(frame), .. } => Some(*frame),
             _ => None,
         });
-        let is_own_and_bare = |rumor: &Rumor| {
-            rumor.id.is_some_and(|id| id.origin == to)
-                && rumor.payload.place().is_some_and(|place| cx.log.is_bare(place))
-        };
-        frames.filter(|frame| knows_bare || !frame.rumors.iter().any(is_own_and_bare)).collect()
+        frames.collect()
     }
 }

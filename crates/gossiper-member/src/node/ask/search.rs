@@ -124,7 +124,7 @@ impl Search {
     }
 
     /// Whether this node may have forgotten messages that haven't expired.
-    pub(in crate::node) fn has_evicted(&self, cx: &Context) -> bool {
+    fn has_evicted(&self, cx: &Context) -> bool {
         self.evicted_at.is_some_and(|at| cx.clock.at(cx.now.at) - at < EVICTED_FOR_MS)
     }
 
@@ -280,13 +280,9 @@ impl Search {
     }
 
     fn judge_in_full_mesh(&self, cx: &Context, round: &Round) -> Verdict {
-        // A teller can leave before it says why it removed the messages. Outdated ones never say why.
-        let mut silent_tellers = self.tellers.difference(&round.answered);
-        let have_expired =
-            !round.has_evicted && silent_tellers.all(|&teller| cx.peers.is_outdated(teller));
-        let may_have_them = cx.peers.iter().any(|(number, peer)| {
-            if peer.is_outdated() { round.has_evicted } else { !round.answered.contains(&number) }
-        });
+        // A teller can leave before it says why it removed the messages.
+        let have_expired = !round.has_evicted && self.tellers.is_subset(&round.answered);
+        let may_have_them = cx.peers.iter().any(|(number, _)| !round.answered.contains(&number));
         if may_have_them && !have_expired { Verdict::Unreachable } else { Verdict::Gone }
     }
 
@@ -386,7 +382,7 @@ impl Round {
     /// Sends the question once on each connection to a peer that still has to answer.
     fn ask_peers(&mut self, cx: &mut Context) {
         for (to, peer) in cx.peers.iter() {
-            if peer.answers_queries()
+            if peer.is_up()
                 && !self.answered.contains(&to)
                 && self.asked.insert(to, peer.since) != Some(peer.since)
             {
@@ -398,9 +394,7 @@ impl Round {
     /// Whether a peer hasn't answered that is connected, or may be about to connect.
     fn awaits_a_peer(&self, cx: &Context) -> bool {
         let mut silent = cx.peers.iter().filter(|(number, _)| !self.answered.contains(number));
-        silent.any(|(_, peer)| {
-            !peer.is_outdated() && (peer.is_up() || cx.now.at - peer.since < CONNECTS_IN)
-        })
+        silent.any(|(_, peer)| peer.is_up() || cx.now.at - peer.since < CONNECTS_IN)
     }
 }
 

@@ -1,6 +1,6 @@
 use super::*;
 use crate::format::packet::{Capacity, Custody, Headroom};
-use crate::format::record::{Lifetime, Record, ShortLived};
+use crate::format::record::Record;
 use crate::log::write::Writer;
 use crate::log::write::tests::{TIME_MS, now};
 use crate::model::guard::Guard;
@@ -32,9 +32,14 @@ fn ask(peer: u64, sequences: &[u64]) -> HandOverStep {
     HandOverStep::Ask { peer: NodeId(peer), ids, topics: Vec::new() }
 }
 
-/// The answer of a peer of version 0.5.
+/// The answer of a peer that stays, has a disk, and still awaits these messages.
 fn lacks(sequences: &[u64]) -> Audited {
-    Audited { lacking: sequences.iter().copied().map(id).collect(), ..Audited::default() }
+    Audited { awaited: sequences.iter().copied().map(id).collect(), ..has_removed(sequences) }
+}
+
+fn has_removed(sequences: &[u64]) -> Audited {
+    let lacking = sequences.iter().copied().map(id).collect();
+    Audited { lacking, custody: Custody::Disk, ..Audited::default() }
 }
 
 #[test]
@@ -80,30 +85,6 @@ fn only_a_second_round_asks_all_members_of_a_large_cluster() {
 }
 
 #[test]
-fn equal_limits_excuse_only_a_topic_that_has_reached_them() {
-    for (count, is_full) in [(3, true), (100, false)] {
-        let default = Retention { count, age: Duration::from_secs(60), ..Retention::default() };
-        let retentions = Retentions { default, ..Retentions::default() };
-        let mut writer = Writer::in_memory(retentions, 1, now());
-        // The first message has expired, so the others are at the topic's edge.
-        for (sequence, age_ms) in [(1, 100_000), (2, 0), (3, 0), (4, 0)] {
-            writer.add(id(sequence), Record::new("t", TIME_MS - age_ms, b"m"), now().at);
-        }
-        writer.commit().unwrap();
-        writer.tick(now());
-        let mut hand_over = leaving(&writer);
-        hand_over.begin(vec![NodeId(2)], now().at);
-        let mut step = hand_over.on_answer(Some(lacks(&[2, 3, 4])), now().at);
-        if matches!(step, HandOverStep::Ask { .. }) {
-            let empty = Size { count: 0, bytes: 0, ..writer.log().size("t") };
-            step = hand_over
-                .on_answer(Some(Audited { sizes: vec![empty], ..Audited::default() }), now().at);
-        }
-        assert_eq!(step == HandOverStep::Recheck(SETTLES_IN), is_full);
-    }
-}
-
-#[test]
 fn a_peer_that_falls_silent_at_any_question_gets_no_other_in_that_round() {
     let default = Retention { count: 2, ..Retention::default() };
     let mut writer = Writer::in_memory(Retentions { default, ..Retentions::default() }, 1, now());
@@ -115,7 +96,7 @@ fn a_peer_that_falls_silent_at_any_question_gets_no_other_in_that_round() {
         for number in 0..8 {
             let HandOverStep::Ask { peer, ref ids, .. } = step else { break };
             assert!(!silent.contains(&peer), "{answers:b}");
-            let answer = Some(Audited { lacking: ids.clone(), ..Audited::default() });
+            let answer = Some(Audited { lacking: ids.clone(), ..lacks(&[]) });
             let answer = answer.filter(|_| answers >> number & 1 == 1);
             silent.extend(answer.is_none().then_some(peer));
             step = hand_over.on_answer(answer, now().at);
@@ -131,93 +112,6 @@ fn add(writer: &mut Writer, records: impl IntoIterator<Item = Record>) {
     writer.commit().unwrap();
     writer.tick(now());
     writer.tick(now());
-}
-
-#[test]
-fn a_total_limit_is_only_about_to_take_from_the_largest_topics() {
-    let default = Retention { age: Duration::from_secs(60), ..Retention::default() };
-    let retentions = Retentions { default, total: Some(4 << 20), ..Retentions::default() };
-    let mut writer = Writer::in_memory(retentions, 1, now());
-    let audit = [100_000, 0].map(|age_ms| Record::new("audit", TIME_MS - age_ms, b"m"));
-    let bulk = (0..50).map(|_| Record::new("bulk", TIME_MS, &[0; 100_000]));
-    add(&mut writer, audit.into_iter().chain(bulk));
-    let log = writer.log();
-    assert!(log.is_at_limit("bulk") && log.edge().contains_key(&id(20)));
-    assert!(!log.is_at_limit("audit") && !log.edge().contains_key(&id(2)));
-}
-
-#[test]
-fn a_peer_with_lower_limits_excuses_nothing_in_a_half_empty_topic() {
-    for (bytes, total, is_excused) in
-        [(1_000_000, None, false), (1_000_000, Some(1_000_000), false), (150_000, None, true)]
-    {
-        let default = Retention { bytes, ..Retention::default() };
-        let retentions = Retentions { default, total, ..Retentions::default() };
-        let mut writer = Writer::in_memory(retentions, 1, now());
-        add(&mut writer, (0..200).map(|_| Record::new("t", TIME_MS, &[0; 1_000])));
-        let mut peer = writer.log().size("t");
-        (peer.count, peer.bytes) = (peer.count - 1, peer.bytes - 1_000);
-        peer.capacity.as_mut().unwrap().total = 500_000;
-        assert_eq!(has_cut_alike(writer.log(), "t", peer), is_excused);
-    }
-}
-
-#[test]
-fn equal_total_limits_excuse_what_any_order_of_arrival_has_evicted() {
-    let writers = [1, 7, 99].map(|stride| {
-        let retentions = Retentions { total: Some(80_000), ..Retentions::default() };
-        let mut writer = Writer::in_memory(retentions, 1, now());
-        for number in (0..100).map(|it| it * stride % 100) {
-            let record = Record::new(&format!("t{number:02}"), TIME_MS, &[0; 1_000]);
-            writer.add(RumorId { origin: NodeId(number), ..id(1) }, record, now().at);
-        }
-        add(&mut writer, []);
-        writer
-    });
-    let held = |log: &Log| log.ids_after(Offset(0), 100).into_iter().map(|(_, id)| id);
-    for (leaver, peer) in [(0, 1), (1, 2), (2, 0)] {
-        let (log, peer) = (writers[leaver].log(), writers[peer].log());
-        let lacking = Vec::from_iter(held(log).filter(|&id| held(peer).all(|it| it != id)));
-        assert!(!lacking.is_empty());
-        for id in lacking {
-            let topic = &log.edge()[&id];
-            assert!(has_cut_alike(log, topic, peer.size(topic)));
-        }
-    }
-}
-
-#[test]
-fn among_equal_topics_a_total_limit_is_only_about_to_take_the_oldest() {
-    let retentions = Retentions { total: Some(80_000), ..Retentions::default() };
-    let mut writer = Writer::in_memory(retentions, 1, now());
-    let record = |age: u64| Record::new(&format!("t{age:02}"), TIME_MS - age * 1_000, &[0; 1_000]);
-    add(&mut writer, (0..100).rev().map(record));
-    let edge = writer.log().edge();
-    assert!((1..20).contains(&edge.len()) && !edge.contains_key(&id(100)), "{edge:?}");
-}
-
-#[test]
-fn a_node_full_of_history_is_not_about_to_evict_a_few_short_lived_messages() {
-    let retentions = Retentions { total: Some(4 << 20), ..Retentions::default() };
-    let mut writer = Writer::in_memory(retentions, 1, now());
-    let lifetime = Lifetime::new(Duration::from_secs(60));
-    let fields = ShortLived { lifetime, channel: None, is_sharded: false, author: None };
-    let bulk = (0..50).map(|_| Record::new("bulk", TIME_MS, &[0; 100_000]));
-    add(&mut writer, bulk.chain([Record::short_lived("chat", TIME_MS, b"m", fields)]));
-    assert!(writer.log().is_at_limit("bulk") && !writer.log().is_at_limit("chat"));
-}
-
-#[test]
-fn short_lived_messages_have_an_edge_in_a_full_topic() {
-    let lifetime = Lifetime::new(Duration::from_secs(60));
-    let fields = ShortLived { lifetime, channel: None, is_sharded: false, author: None };
-    for (count, at_edge) in [(3, 3), (100, 0)] {
-        let default = Retention { count, ..Retention::default() };
-        let mut writer =
-            Writer::in_memory(Retentions { default, ..Retentions::default() }, 1, now());
-        add(&mut writer, (0..5).map(|_| Record::short_lived("t", TIME_MS, b"m", fields)));
-        assert_eq!(writer.log().edge().len(), at_edge);
-    }
 }
 
 #[test]
@@ -239,8 +133,7 @@ fn only_a_peer_that_stays_and_has_a_disk_confirms_the_messages_of_a_disk() {
     for custody in [Custody::Leaving, Custody::Memory, Custody::Disk] {
         let mut hand_over = leaving(&writer);
         hand_over.begin(vec![NodeId(2)], now().at);
-        let step =
-            hand_over.on_answer(Some(Audited { custody: Some(custody), ..lacks(&[]) }), now().at);
+        let step = hand_over.on_answer(Some(Audited { custody, ..lacks(&[]) }), now().at);
         assert_eq!(step == HandOverStep::Recheck(SETTLES_IN), custody == Custody::Disk);
     }
 }
@@ -248,8 +141,7 @@ fn only_a_peer_that_stays_and_has_a_disk_confirms_the_messages_of_a_disk() {
 #[test]
 fn a_removal_counts_exactly_if_no_limit_of_the_peer_is_lower() {
     let writer = three_messages();
-    let size = writer.log().size("t");
-    let own = size.capacity.unwrap();
+    let own = writer.log().capacity("t");
     for (limits, counts) in [
         (own, true),
         (Capacity { count: u64::MAX, ..own }, true),
@@ -258,11 +150,11 @@ fn a_removal_counts_exactly_if_no_limit_of_the_peer_is_lower() {
         (Capacity { age_ms: own.age_ms - 1, ..own }, false),
         (Capacity { total: own.total - 1, ..own }, false),
     ] {
-        let (mut hand_over, custody) = (leaving(&writer), Some(Custody::Disk));
+        let mut hand_over = leaving(&writer);
         hand_over.begin(vec![NodeId(2)], now().at);
-        hand_over.on_answer(Some(Audited { custody, ..lacks(&[2]) }), now().at);
+        hand_over.on_answer(Some(has_removed(&[2])), now().at);
         let headrooms = vec![Headroom { limits, bytes: 1_000, oldest_ms: 0, full_room: None }];
-        let answer = Audited { custody, headrooms, sizes: vec![size], ..lacks(&[]) };
+        let answer = Audited { headrooms, ..lacks(&[]) };
         let step = hand_over.on_answer(Some(answer), now().at);
         assert_eq!(step == HandOverStep::Recheck(SETTLES_IN), counts, "{limits:?}");
     }
@@ -271,17 +163,15 @@ fn a_removal_counts_exactly_if_no_limit_of_the_peer_is_lower() {
 #[test]
 fn a_removal_with_an_unknown_cause_counts_only_if_the_limits_would_repeat_it() {
     let writer = three_messages();
-    let (limits, size) =
-        (writer.log().size("t").capacity.unwrap(), writer.log().size("t").bytes / 3);
+    let (limits, size) = (writer.log().capacity("t"), writer.log().size("t").1 / 3);
     // In the last case, the peer's topic is full of older messages, which its limits would remove first.
     for (bytes, oldest_ms, counts) in [(size - 1, 0, true), (size, 0, false), (0, 60_000, false)] {
-        let (mut hand_over, custody) = (leaving(&writer), Some(Custody::Disk));
+        let mut hand_over = leaving(&writer);
         hand_over.begin(vec![NodeId(2)], now().at);
-        let answer = Audited { custody, unaccounted: vec![id(2)], ..lacks(&[2]) };
+        let answer = Audited { unaccounted: vec![id(2)], ..has_removed(&[2]) };
         hand_over.on_answer(Some(answer), now().at);
         let headrooms = vec![Headroom { limits, bytes, oldest_ms, full_room: None }];
-        let step =
-            hand_over.on_answer(Some(Audited { custody, headrooms, ..lacks(&[]) }), now().at);
+        let step = hand_over.on_answer(Some(Audited { headrooms, ..lacks(&[]) }), now().at);
         assert_eq!(step == HandOverStep::Recheck(SETTLES_IN), counts, "{bytes}, {oldest_ms}");
     }
 }
@@ -373,7 +263,7 @@ fn a_busy_link_prolongs_only_the_wait_for_its_own_peer() {
     departures.on_frame(NodeId(2));
     assert_eq!(hand_over.on_answer(None, at), ask(3, &[1, 2, 3]));
     assert_eq!(hand_over.answers_in(), HandOver::ANSWERS_IN);
-    hand_over.on_answer(Some(Audited { awaited: vec![id(1)], ..lacks(&[1]) }), at);
+    hand_over.on_answer(Some(lacks(&[1])), at);
     assert_eq!(hand_over.begin(peers, at), ask(3, &[1]));
     assert_eq!(hand_over.on_answer(Some(lacks(&[1])), at), ask(2, &[1]));
     assert_eq!(hand_over.answers_in(), 2 * HandOver::ANSWERS_IN);

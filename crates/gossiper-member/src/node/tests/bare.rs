@@ -24,7 +24,7 @@ fn set(cluster: &mut Cluster) -> (RumorId, Record) {
 }
 
 #[test]
-fn only_a_publisher_that_knows_bare_values_gets_such_a_copy() {
+fn a_publisher_gets_a_bare_copy_of_its_expired_value() {
     let default = Retention { age: SECOND, ..Retention::default() };
     let mut cluster = Cluster::retaining(2, Retentions { default, ..Retentions::default() });
     cluster.connect(0, 1);
@@ -33,16 +33,14 @@ fn only_a_publisher_that_knows_bare_values_gets_such_a_copy() {
     assert!(cluster.hosts[1].log.is_bare(0));
 
     let (from, now) = (cluster.number(0), cluster.now);
-    let asked = digests_of([id]);
-    for (packet, copies) in [(Packet::Repeat(asked.clone()), 1), (Packet::RepeatWhole(asked), 0)] {
-        let node = &mut cluster.hosts[1].node;
-        node.handle(Input::Received { from, packet }, now);
-        let sent = node.outputs().map(|output| match output {
-            Output::Send { packet: Packet::Frame { frame, .. }, .. } => frame.rumors.len(),
-            _ => 0,
-        });
-        assert_eq!(sent.sum::<usize>(), copies);
-    }
+    let packet = Packet::Repeat(digests_of([id]));
+    let node = &mut cluster.hosts[1].node;
+    node.handle(Input::Received { from, packet }, now);
+    let sent = node.outputs().map(|output| match output {
+        Output::Send { packet: Packet::Frame { frame, .. }, .. } => frame.rumors.len(),
+        _ => 0,
+    });
+    assert_eq!(sent.sum::<usize>(), 1);
 }
 
 #[test]

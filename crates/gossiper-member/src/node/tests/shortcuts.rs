@@ -8,20 +8,16 @@ use gossiper_core::{Notice, RumorId, Unfinished};
 use tokio::sync::oneshot;
 
 use super::cluster::Cluster;
-use crate::cluster::links::Event;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
 use crate::format::survey::Via;
 use crate::node::{Currency, Input, Output};
 
-/// A mesh of three nodes. Those in `older` run a release without shortcuts.
-fn mesh(older: &[usize]) -> Cluster {
+/// A mesh of three nodes.
+fn mesh() -> Cluster {
     let mut cluster = Cluster::new(3);
     for (one, other) in [(0, 1), (0, 2), (1, 2)] {
         cluster.connect(one, other);
-        if !older.contains(&one) && !older.contains(&other) {
-            cluster.tell(one, other, Event::TakesShortcuts);
-        }
     }
     cluster.run_for(Duration::from_secs(10));
     cluster
@@ -52,7 +48,7 @@ fn count_copies(cluster: &mut Cluster) -> Rc<Cell<usize>> {
 
 #[test]
 fn a_copy_overtakes_the_tree_and_its_trace_shows_no_repair() {
-    let mut cluster = mesh(&[]);
+    let mut cluster = mesh();
     cluster.loses = Box::new(has_rumors);
     cluster.set(1, "flag", "on");
     cluster.run_for(Duration::from_millis(50));
@@ -65,7 +61,7 @@ fn a_copy_overtakes_the_tree_and_its_trace_shows_no_repair() {
 
 #[test]
 fn a_copy_leaves_only_when_its_message_is_stored() {
-    let mut cluster = mesh(&[]);
+    let mut cluster = mesh();
     let (now, node) = (cluster.now, &mut cluster.hosts[1].node);
     let record = Record::new("t", now.wall().0 as u64, b"x");
     node.handle(Input::Publish { record, publisher: oneshot::channel().0 }, now);
@@ -76,7 +72,7 @@ fn a_copy_leaves_only_when_its_message_is_stored() {
 
 #[test]
 fn all_queries_that_overtake_a_message_are_answered_when_it_arrives() {
-    let mut cluster = mesh(&[]);
+    let mut cluster = mesh();
     let (now, node) = (cluster.now, &mut cluster.hosts[1].node);
     let record = Record::new("t", now.wall().0 as u64, b"x");
     node.handle(Input::Publish { record: record.clone(), publisher: oneshot::channel().0 }, now);
@@ -91,18 +87,9 @@ fn all_queries_that_overtake_a_message_are_answered_when_it_arrives() {
 }
 
 #[test]
-fn an_older_peer_gets_no_copy() {
-    let mut cluster = mesh(&[2]);
-    let copies = count_copies(&mut cluster);
-    cluster.set(1, "flag", "on");
-    cluster.run_until(|cluster| cluster.get(2, "flags", "flag").is_some());
-    assert_eq!(copies.get(), 0);
-}
-
-#[test]
 fn copies_end_only_under_the_publishers_own_load_and_begin_again_after_it() {
     for busy in 0..3 {
-        let mut cluster = mesh(&[]);
+        let mut cluster = mesh();
         (0..100).for_each(|_| cluster.set(busy, "load", &"x".repeat(900)));
         let copies = count_copies(&mut cluster);
         cluster.set(1, "flag", "on");
@@ -116,7 +103,7 @@ fn copies_end_only_under_the_publishers_own_load_and_begin_again_after_it() {
 #[test]
 fn a_congested_connection_gets_copies_only_in_a_quiet_cluster() {
     for (load, is_congested, expected) in [(0, true, 1), (20, true, 0), (20, false, 1)] {
-        let mut cluster = mesh(&[]);
+        let mut cluster = mesh();
         (0..load).for_each(|_| cluster.set(2, "load", "x"));
         cluster.run_for(Duration::from_millis(500));
         let (now, node) = (cluster.now, &mut cluster.hosts[1].node);
@@ -130,7 +117,7 @@ fn a_congested_connection_gets_copies_only_in_a_quiet_cluster() {
 
 #[test]
 fn a_large_batch_gets_no_copies() {
-    let mut cluster = mesh(&[]);
+    let mut cluster = mesh();
     let copies = count_copies(&mut cluster);
     let records = vec![Record::new("t", cluster.now.wall().0 as u64, b"x"); 1_000];
     let (received, publisher) = (cluster.now.at, oneshot::channel().0);
@@ -144,7 +131,6 @@ fn a_publisher_spends_only_some_of_its_bandwidth_on_copies() {
     let mut cluster = Cluster::new(12);
     for other in (0..12).filter(|&other| other != 1) {
         cluster.connect(1, other);
-        cluster.tell(1, other, Event::TakesShortcuts);
     }
     let copies = count_copies(&mut cluster);
     (0..12).for_each(|_| cluster.set(1, "flag", &"x".repeat(900)));
@@ -153,7 +139,7 @@ fn a_publisher_spends_only_some_of_its_bandwidth_on_copies() {
 
 #[test]
 fn a_copy_behind_a_gap_is_left_to_the_tree() {
-    let mut cluster = mesh(&[]);
+    let mut cluster = mesh();
     cluster.loses = Box::new(|_| true);
     cluster.set(1, "flag", "lost");
     cluster.loses = Box::new(has_rumors);
@@ -165,7 +151,7 @@ fn a_copy_behind_a_gap_is_left_to_the_tree() {
 /// The gap is in the publisher's previous incarnation.
 #[test]
 fn a_full_reorder_buffer_refuses_a_copy() {
-    let mut cluster = mesh(&[]);
+    let mut cluster = mesh();
     cluster.hosts[2].log.limit_hidden(2, usize::MAX);
     cluster.loses = Box::new(|_| true);
     cluster.set(1, "flag", "lost");
@@ -173,7 +159,6 @@ fn a_full_reorder_buffer_refuses_a_copy() {
     cluster.loses = Box::new(has_rumors);
     for other in [0, 2] {
         cluster.connect(1, other);
-        cluster.tell(1, other, Event::TakesShortcuts);
     }
     cluster.run_for(Duration::from_millis(100));
     (0..10).for_each(|number| cluster.set(1, "flag", &number.to_string()));
@@ -185,7 +170,7 @@ fn a_full_reorder_buffer_refuses_a_copy() {
 
 /// Node 1 writes a large message that no frame brings, and then a flag. Returns the cluster and the large message.
 fn with_missing(write: fn(&mut Cluster, &str)) -> (Cluster, RumorId) {
-    let mut cluster = mesh(&[]);
+    let mut cluster = mesh();
     cluster.loses = Box::new(
         |packet| matches!(packet, Packet::Frame { frame, .. } if frame.rumors.iter().any(|it| it.payload.size() > 1_000)),
     );

@@ -162,23 +162,3 @@ fn a_retry_finds_a_first_attempt_that_is_held_back_or_not_stored() {
     let [first, later, retry] = [first, later, retry].map(|answer| host.finish(answer).unwrap());
     assert_eq!((retry, host.value()), (first, Some((later, None))));
 }
-
-#[test]
-fn a_message_has_an_author_only_if_every_peer_can_skip_it() {
-    let mut host = Host::new();
-    let mut has_author = |events: &[Event]| {
-        events.iter().for_each(|event| host.pass(Input::Member(*event)));
-        let (record, (publisher, _)) =
-            (Record::new("t", 0, b"").with_author("a"), oneshot::channel());
-        host.pass(Input::Publish { record, publisher });
-        let log = &host.node.cx.log;
-        let found = log.find(&[log.arrived() - 1]).remove(0).unwrap();
-        log.load(found).unwrap().unwrap().record.author().is_some()
-    };
-    let other = NodeId(5);
-    assert!(!has_author(&[Event::Known(other)]));
-    assert!(!has_author(&[Event::Up(other), Event::Outdated(other)]));
-    assert!(!has_author(&[Event::Down(other)]));
-    assert!(has_author(&[Event::Up(other), Event::Down(other)]));
-    assert!(has_author(&[Event::Known(NodeId(6))]), "the cluster needs that format by now");
-}

@@ -14,7 +14,6 @@ use crate::format::values::{Body, Change, Exchange, Fetch, Part};
 use crate::log::write::commit::{GROUP_BYTES, Task};
 use crate::log::write::previews::Step;
 use crate::model::id_set::IdSet;
-use crate::node::admission::Admission;
 use crate::node::context::Context;
 
 /// The least and the most bytes in a part, and those of the first one.
@@ -132,7 +131,6 @@ impl Fetcher {
     pub(super) fn on_part(
         &mut self,
         cx: &mut Context,
-        admission: &mut Admission,
         part: Part,
         round_trip: Duration,
     ) -> Fetched {
@@ -142,7 +140,7 @@ impl Fetcher {
         }
         self.number += 1;
         self.turn = Turn::Pausing { until: if is_last { now + PAUSE } else { now } };
-        self.take_changes(cx, admission, changes);
+        self.take_changes(cx, changes);
         if !coverage.is_empty() {
             self.coverage = coverage;
         }
@@ -160,12 +158,12 @@ impl Fetcher {
         Fetched::Committed
     }
 
-    fn take_changes(&mut self, cx: &mut Context, admission: &mut Admission, changes: Vec<Change>) {
+    fn take_changes(&mut self, cx: &mut Context, changes: Vec<Change>) {
         let mut readable = Vec::with_capacity(changes.len());
         for Change { id, body } in changes {
             match body {
                 Body::Record(record) => {
-                    admission.on_delivered(cx, &record);
+                    cx.settle();
                     readable.push((id, record));
                 }
                 Body::Stored(_) | Body::Unreadable => self.unreadable.push(id),

@@ -78,7 +78,7 @@ impl Founding {
         self.listed = others.map(|member| member.number).collect();
     }
 
-    /// A peer's offer has this roll. Witnesses and earlier releases send none.
+    /// A peer's offer has this roll. Witnesses send none.
     pub(super) fn on_roll(&mut self, from: NodeId, roll: Option<Roll>) {
         match roll {
             Some(roll) => self.rolls.insert(from, roll),

@@ -19,14 +19,12 @@
 //!    ([`baselines`]).
 //!
 //! Previews are offered like all other changes, so a value spreads even if its original never arrives.
-//! Older peers make no offers, and the node waits for their whole [`history`]. The [`status`] follows from
-//! all this, from the node's [`phase`] of joining, and from the rule for [`founding`] a cluster.
+//! The [`status`] follows from all this, from the node's [`phase`] of joining, and from the rule for [`founding`] a cluster.
 
 mod baselines;
 mod confirmation;
 mod fetch;
 pub(super) mod founding;
-mod history;
 mod locality;
 mod offers;
 mod phase;
@@ -43,12 +41,10 @@ use gossiper_core::{Frame, NodeId, StreamDigest};
 use self::baselines::Baselines;
 use self::fetch::{Fetched, Fetcher, is_distant};
 use self::founding::{Awaited, Seed};
-use self::history::History;
 use self::locality::Locality;
 use self::offers::Offers;
 use self::serve::Server;
 use self::status::{Comparison, STALL, Standing, Status};
-use super::admission::Admission;
 use super::ask::catch_up::CatchUps;
 use super::context::Context;
 use super::past::Past;
@@ -116,7 +112,6 @@ pub(super) struct Values {
     offers: Offers,
     baselines: Baselines,
     server: Server,
-    history: History,
     locality: Locality,
     fetcher: Option<Fetcher>,
     /// The peer that history last came from, and until when a fetch goes on for that reason.
@@ -149,7 +144,6 @@ impl Values {
             offers: Offers::default(),
             baselines: Baselines::default(),
             server: Server::new(cx),
-            history: History::default(),
             locality: Locality::default(),
             fetcher: None,
             following: None,
@@ -194,14 +188,13 @@ impl Values {
     fn compare_again(&mut self, cx: &mut Context) {
         self.standing.recheck_peers();
         self.offers.ask_all(cx);
-        self.history = History::Wanted;
         self.wake(cx);
     }
 
     pub(super) fn tick(&mut self, cx: &mut Context) {
         self.offers.tick(cx, &self.offer(None));
         if self.standing.is_waiting() {
-            // An offer can be lost, and version 0.7 doesn't say by itself that it has become a witness.
+            // An offer can be lost.
             for peer in self.offers.joiners() {
                 let query = cx.next_query();
                 send(cx, peer, Exchange::Ask { query });
@@ -247,12 +240,6 @@ impl Values {
     /// A peer says that it has had this many messages.
     pub(super) fn on_count(&mut self, cx: &Context, peer: NodeId, count: u64) {
         self.locality.on_count(cx, peer, count);
-    }
-
-    /// The peer that has just connected makes no offers.
-    pub(super) fn on_older_peer(&mut self, peer: NodeId) {
-        self.offers.on_unavailable(peer);
-        self.history = History::Wanted;
     }
 
     pub(super) fn on_disconnected(&mut self, cx: &mut Context, peer: NodeId) {
@@ -302,13 +289,7 @@ impl Values {
         self.baselines.oldest()
     }
 
-    pub(super) fn on_packet(
-        &mut self,
-        cx: &mut Context,
-        admission: &mut Admission,
-        from: NodeId,
-        exchange: Exchange,
-    ) {
+    pub(super) fn on_packet(&mut self, cx: &mut Context, from: NodeId, exchange: Exchange) {
         match exchange {
             Exchange::Ask { query } => _ = self.offers.tell(cx, from, self.offer(Some(query))),
             Exchange::Fetch(fetch) => self.server.on_fetch(cx, from, fetch),
@@ -317,7 +298,7 @@ impl Values {
                 self.offers.on_offer(from, offer, !self.status().is_proven, cx.now.at);
                 self.wake(cx);
             }
-            Exchange::Part(part) => self.on_part(cx, admission, from, part),
+            Exchange::Part(part) => self.on_part(cx, from, part),
             Exchange::Lost { query, number } => {
                 if let Some(fetcher) = self.fetcher.take_if(|it| it.awaits(from, query, number)) {
                     fetcher.end(cx);
@@ -351,10 +332,10 @@ impl Values {
         None
     }
 
-    fn on_part(&mut self, cx: &mut Context, admission: &mut Admission, from: NodeId, part: Part) {
+    fn on_part(&mut self, cx: &mut Context, from: NodeId, part: Part) {
         let fetcher = self.fetcher.as_mut().filter(|it| it.awaits(from, part.query, part.number));
         let Some(fetcher) = fetcher else { return };
-        let fetched = fetcher.on_part(cx, admission, part, self.offers.round_trip(from));
+        let fetched = fetcher.on_part(cx, part, self.offers.round_trip(from));
         self.batches_committed += u64::from(fetched == Fetched::Committed);
         if fetched != Fetched::More {
             self.baselines.on_fetched(from, self.batches_committed);
@@ -435,16 +416,12 @@ impl Values {
         self.baselines.settle(cx, &self.offers);
         let listed = self.status().members.max(cx.peers.len() + 1);
         self.locality.settle(cx, &self.offers, self.offers.comparison(now).members <= listed);
-        if !self.offers.has_older_peers() {
-            self.history = History::Complete;
-        }
-        self.history.resume(cx, catch_ups);
 
         let is_storing = cx.log.batches_shown() < self.batches_awaited;
         let is_amid_events = mem::take(&mut self.is_amid_events);
         let mut comparison = self.offers.comparison(now);
         comparison.is_behind |= is_storing;
-        comparison.is_open |= is_amid_events || !self.history.is_complete();
+        comparison.is_open |= is_amid_events;
         let needs_baseline = comparison.is_behind && self.baselines.oldest().is_some();
         let turn = if is_storing || needs_baseline || self.offers.lacks_an_answer() {
             Turn::Waits
@@ -470,7 +447,6 @@ impl Values {
         let waits = is_storing
             || self.baselines.oldest().is_some()
             || is_amid_events
-            || !self.history.is_complete()
             || awaits_own_zone
             || self.locality.expects_near_peers();
         let poll = waits.then_some(now + POLL);

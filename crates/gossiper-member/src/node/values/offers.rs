@@ -20,8 +20,6 @@ const STREAMS_PER_OFFER: usize = 64;
 
 /// This node's knowledge of a connected peer's values.
 enum Knowledge {
-    /// The peer runs a release that makes no offers.
-    Unavailable,
     /// This query awaits its answer.
     Asked(u64),
     Told(Told),
@@ -63,10 +61,9 @@ impl Offers {
         self.peers.insert(peer, Knowledge::Asked(query));
     }
 
-    /// The same for all peers that answer.
+    /// The same for all connected peers.
     pub(super) fn ask_all(&mut self, cx: &mut Context) {
-        let able = self.peers.iter().filter(|(_, it)| !matches!(it, Knowledge::Unavailable));
-        for peer in Vec::from_iter(able.map(|(&peer, _)| peer)) {
+        for peer in Vec::from_iter(self.peers.keys().copied()) {
             self.ask(cx, peer);
         }
     }
@@ -82,10 +79,6 @@ impl Offers {
     /// The shortest time in which a peer has answered on this connection.
     pub(super) fn round_trip(&self, peer: NodeId) -> Duration {
         self.round_trips.to(peer)
-    }
-
-    pub(super) fn on_unavailable(&mut self, peer: NodeId) {
-        self.peers.insert(peer, Knowledge::Unavailable);
     }
 
     pub(super) fn on_disconnected(&mut self, peer: NodeId) {
@@ -173,7 +166,7 @@ impl Offers {
                 told.leads.truncate(1);
                 told.leads.push(Lead { coverage, due: now + GRACE, is_answer: false });
             }
-            Knowledge::Asked(_) | Knowledge::Unavailable => {}
+            Knowledge::Asked(_) => {}
         }
     }
 
@@ -211,7 +204,7 @@ impl Offers {
         match self.peers.get(&peer) {
             Some(Knowledge::Told(told)) => Some(told.leads.last().map_or(&[], |it| &it.coverage)),
             Some(Knowledge::Asked(_)) => None,
-            Some(Knowledge::Unavailable) | None => Some(&[]),
+            None => Some(&[]),
         }
     }
 
@@ -230,16 +223,11 @@ impl Offers {
         matches!(self.peers.get(&peer), Some(Knowledge::Told(told)) if !told.is_joining)
     }
 
-    /// Whether a connected peer makes no offers.
-    pub(super) fn has_older_peers(&self) -> bool {
-        self.peers.values().any(|it| matches!(it, Knowledge::Unavailable))
-    }
-
     pub(super) fn comparison(&self, now: Instant) -> Comparison {
         Comparison {
             is_behind: self.ahead(now).next().is_some(),
             is_open: self.peers.keys().any(|&peer| self.awaits(peer)),
-            has_witness: self.has_older_peers() || self.answers().any(|(_, told)| !told.is_joining),
+            has_witness: self.answers().any(|(_, told)| !told.is_joining),
             members: self.answers().map(|(_, told)| told.members).max().unwrap_or(0),
         }
     }
@@ -247,7 +235,7 @@ impl Offers {
     fn answers(&self) -> impl Iterator<Item = (NodeId, &Told)> {
         self.peers.iter().filter_map(|(&peer, knowledge)| match knowledge {
             Knowledge::Told(told) => Some((peer, told)),
-            Knowledge::Asked(_) | Knowledge::Unavailable => None,
+            Knowledge::Asked(_) => None,
         })
     }
 }

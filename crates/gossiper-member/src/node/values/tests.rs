@@ -255,16 +255,6 @@ fn a_value_spreads_although_its_original_is_gone() {
 }
 
 #[test]
-fn an_older_peer_sends_its_values_with_the_history() {
-    let mut cluster = flag_behind_history(2);
-    cluster.loses = Box::new(|packet| matches!(packet, Packet::Values(_)));
-    join(&mut cluster, 1, 0);
-    cluster.tell(1, 0, Event::OffersNoValues);
-    cluster.run_until(|it| it.status(1).has_values);
-    assert_eq!(cluster.history(1, "flags"), ["old", "current"]);
-}
-
-#[test]
 fn a_node_without_members_waits_through_writes_and_restarts_and_then_is_isolated() {
     let mut cluster = Cluster::new(1);
     assert_eq!(cluster.status(0).currency, CaughtUp, "it wasn't told to join");

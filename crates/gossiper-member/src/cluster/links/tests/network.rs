@@ -147,7 +147,7 @@ impl Network {
         let identity = Identity::from_note(list).unwrap_or_default();
         links.set_cluster(members::Cluster::new(identity, false, false, Clock::start(None, now())));
         links.set_secrets(vec![SECRET], time);
-        links.resume(&absences, is_sparse, 0, time);
+        links.resume(&absences, is_sparse, time);
         if (65..=80).contains(&links.members().count()) {
             assert_eq!(links.shape() != Shape::Mesh, is_sparse, "a restart changes the shape");
         }

@@ -3,8 +3,6 @@
 use super::network::{Host, Network, Wire};
 use super::*;
 use crate::cluster::members::Zoning;
-use crate::format::meaning::MEANINGS;
-use crate::format::values::VALUES;
 use crate::format::zone::ZoneId;
 
 /// Returns with a complaint unless a condition holds.
@@ -23,8 +21,7 @@ pub(super) struct Told {
     /// The members from before the start. They may leave without having been known.
     stored: BTreeSet<NodeId>,
     known: BTreeSet<NodeId>,
-    /// The peers that are up, with the events about their releases.
-    up: BTreeMap<NodeId, Vec<Event>>,
+    up: BTreeSet<NodeId>,
     shape: Shape,
     zones: BTreeMap<NodeId, ZoneId>,
     zoning: Zoning,
@@ -50,33 +47,22 @@ impl Told {
             }
             Event::Known(peer) => self.known.insert(peer),
             Event::Left(peer) => {
-                !self.up.contains_key(&peer)
-                    && (self.known.remove(&peer) || self.stored.remove(&peer))
+                !self.up.contains(&peer) && (self.known.remove(&peer) || self.stored.remove(&peer))
             }
-            Event::Up(peer) => self.known.contains(&peer) && self.up.insert(peer, vec![]).is_none(),
-            Event::Down(peer) => self.up.remove(&peer).is_some(),
-            Event::Outdated(peer) | Event::OffersNoValues(peer) | Event::TakesShortcuts(peer) => {
-                self.up.get_mut(&peer).map(|events| events.push(event)).is_some()
-            }
+            Event::Up(peer) => self.known.contains(&peer) && self.up.insert(peer),
+            Event::Down(peer) => self.up.remove(&peer),
         };
         assert!(is_in_order, "{event:?} doesn't follow from the earlier events");
     }
 
     /// The events add up to the member list and to the host's connections.
     pub(super) fn check(&self, links: &Links, wires: &BTreeMap<usize, Wire>) {
-        let (members, mut up, mut announced) = (links.members(), BTreeMap::new(), BTreeSet::new());
+        let (members, mut up, mut announced) = (links.members(), BTreeSet::new(), BTreeSet::new());
         for (&id, Wire { greeting, .. }) in wires {
-            let (peer, format) = (greeting.member.number, greeting.format);
+            let peer = greeting.member.number;
             assert_eq!(links.connection_to(peer), Some(id), "a connection was left open");
-            assert_eq!(links.takes_shortcuts(peer), greeting.takes_shortcuts);
-            assert!(links.can_ask(peer, format) && !links.can_ask(peer, format + 1));
             if self.shape != Shape::Mesh || members.contains(peer) {
-                let events = [
-                    (format < MEANINGS).then_some(Event::Outdated(peer)),
-                    (format < VALUES).then_some(Event::OffersNoValues(peer)),
-                    greeting.takes_shortcuts.then_some(Event::TakesShortcuts(peer)),
-                ];
-                up.insert(peer, Vec::from_iter(events.into_iter().flatten()));
+                up.insert(peer);
                 announced.insert(id);
             }
         }
@@ -84,7 +70,7 @@ impl Told {
         assert_eq!(BTreeSet::from_iter(links.announced()), announced);
         match self.shape {
             Shape::Mesh => assert_eq!(self.known, members.others().map(|it| it.number).collect()),
-            _ => assert!(self.known.iter().eq(up.keys())),
+            _ => assert_eq!(self.known, up),
         }
         let zones =
             members.status().filter_map(|it| Some((it.member.number, it.member.zone()?.id())));
@@ -212,7 +198,7 @@ fn check_connections(
         let is_near = is_peer || peer == at;
         ensure!(is_near || !is_up || !is_mesh, "has no connection to n{peer}");
         ensure!(connected.contains(number) == is_near, "misreports its connection to n{peer}");
-        let answers = (links.is_connected(*key), links.can_ask(*number, 0));
+        let answers = (links.is_connected(*key), links.can_ask(*number));
         ensure!(answers == (is_peer, is_near), "can't tell whether n{peer} is a peer");
         let may_dial = links.is_storing() && peer != at;
         let calls = [None, Some(incarnation), Some(incarnation + 1)];

@@ -40,15 +40,12 @@ fn borders(cluster: &Cluster) -> Vec<u64> {
 
 #[test]
 fn the_node_hears_of_zones_before_it_hears_of_peers() {
-    use Event::{Known, TakesShortcuts, Up, Zone};
+    use Event::{Known, Up, Zone};
     let mut cluster = cluster_of(2);
     let [asia, eu] = [0, 1].map(|number| zoned(number).zone().map(|zone| zone.id()));
     let (me, peer, active) = (NodeId(0), NodeId(1), Event::Zoning(Zoning::Active));
     let events = cluster.nodes[0].events();
-    assert_eq!(
-        events,
-        [Zone(me, asia), Zone(peer, eu), active, Known(peer), Up(peer), TakesShortcuts(peer)]
-    );
+    assert_eq!(events, [Zone(me, asia), Zone(peer, eu), active, Known(peer), Up(peer)]);
     assert_eq!(cluster.nodes[0].events(), []);
     cluster.remove(1..2);
     assert_eq!(cluster.nodes[0].events()[..2], [Zone(peer, None), active]);

@@ -234,8 +234,9 @@ fn shortcuts_stop_at_the_messages_that_a_restored_publisher_has_forgotten() {
 #[test]
 fn a_walk_in_several_steps_visits_each_topic_once() {
     for count in [0, 63, 64, 65, 128, 200] {
-        let samples = filled(1, count, count).log().samples();
-        assert_eq!([samples.len(), BTreeSet::from_iter(samples).len()], [count as usize; 2]);
+        let mut names = Vec::new();
+        filled(1, count, count).log().walk_topics(|_, (name, _)| names.push(name.clone()));
+        assert_eq!([names.len(), BTreeSet::from_iter(names).len()], [count as usize; 2]);
     }
 }
 

@@ -112,7 +112,7 @@ impl Node {
     }
 
     fn count(&self, topic: &str) -> u64 {
-        self.writer.log().size(topic).count
+        self.writer.log().size(topic).0
     }
 
     fn load(&self) -> Load {

@@ -10,16 +10,14 @@ use gossiper_core::RumorId;
 
 use super::world::{KEYS, TOPICS, World, for_each_world};
 use crate::format::meaning::{Draft, Meaning};
-use crate::log::index::age::Second;
 use crate::log::index::timeline::Timeline;
-use crate::log::index::topic::Topic;
 use crate::log::{Rank, Summary};
 use crate::model::numbers::{Offset, Version};
 use crate::model::ranges::digests_of;
 
 /// In these seeds, a start changes a topic's age twice, removes an overdue message three times, and must remember the idempotency
 /// key of a replaced preview. In the last five, it must remember that retention has passed a tombstone before a topic's removal,
-/// takes another sample, moves the edge, and lets retention pass a key's late value, once together with its previous value.
+/// reorders late messages, recomputes their ages, and lets retention pass a key's late value, once together with its previous value.
 const FOUND: [u64; 11] = [
     17_990_760_760_046,
     17_990_760_760_133,
@@ -192,14 +190,6 @@ fn is_overdue(world: &World, id: RumorId) -> bool {
     world.age(id) > world.retention().age && !may_be_previous
 }
 
-/// The times from which retention counts the ages of a topic's messages, and the messages at its edge.
-fn edge(world: &World, topic: &str) -> (Vec<Second>, Vec<RumorId>) {
-    let edge = world.log().edge().into_iter().filter(|it| &*it.1 == topic).map(|it| it.0).collect();
-    let index = world.log().lock();
-    let runs = index.topics.get(topic).and_then(Topic::timeline).map_or(&[][..], Timeline::runs);
-    (runs.iter().flatten().map(|item| item.time).collect(), edge)
-}
-
 /// The answers that a restart must not change, by question.
 fn answers(world: &World) -> BTreeMap<String, String> {
     let (log, now, mut all) = (world.log(), world.now(), BTreeMap::new());
@@ -208,10 +198,6 @@ fn answers(world: &World) -> BTreeMap<String, String> {
     ask("usage".into(), &log.usage());
     ask("retained".into(), &log.retained());
     ask("held".into(), &world.writer.held());
-    // Any of a topic's oldest messages is a right sample, and a start can sort the late ones into other runs.
-    let (samples, held) = (log.samples(), held(world));
-    assert!(samples.iter().all(|id| held.contains(id)), "the node lacks one of {samples:?}");
-    ask("samples".into(), &Vec::from_iter(samples.iter().map(|id| world.published[id].topic())));
     ask("vouched".into(), &log.covers(&world.vouched));
     for (offset, id) in log.ids_after(Offset::START, usize::MAX) {
         let stored = log.stored(offset).unwrap().unwrap();
@@ -229,7 +215,6 @@ fn answers(world: &World) -> BTreeMap<String, String> {
         ask(format!("summary {topic}"), &summary);
         ask(format!("size {topic}"), &log.size(topic));
         ask(format!("headroom {topic}"), &log.headroom(topic).bytes);
-        ask(format!("limit {topic}"), &(log.is_at_limit(topic), log.is_close_to_limit(topic)));
         ask(format!("clearing {topic}"), &log.clearing(topic, now.wall()));
         for key in KEYS {
             let history = log.history(topic, key, None, usize::MAX);
@@ -254,21 +239,15 @@ fn play(mut world: World) {
         world.tick();
         if world.random.chance(2) {
             let (mut before, held_before) = (answers(&world), held(&world));
-            let (mut edges, unpassed_before) =
-                (TOPICS.map(|topic| edge(&world, topic)), unpassed(&world));
+            let unpassed_before = unpassed(&world);
             world.restart(false);
             let (removed, passed) =
                 (&held_before - &held(&world), &unpassed_before - &unpassed(&world));
             let is_due = removed.iter().all(|&id| is_overdue(&world, id))
                 && passed.iter().all(|&id| world.age(id) > world.retention().age);
             if is_due && !(removed.is_empty() && passed.is_empty()) {
-                (before, edges) = (answers(&world), TOPICS.map(|topic| edge(&world, topic)));
+                before = answers(&world);
                 world.restart(false);
-            }
-            // The edge follows from the ages, which a start recomputes.
-            for (topic, before) in iter::zip(TOPICS, edges) {
-                let after = edge(&world, topic);
-                assert!(after.0 != before.0 || after.1 == before.1, "{before:?} is now {after:?}");
             }
             let after = answers(&world);
             for question in BTreeSet::from_iter(before.keys().chain(after.keys())) {

@@ -94,7 +94,7 @@ impl Node {
     }
 
     fn count(&self, topic: &str) -> u64 {
-        self.writer.log().size(topic).count
+        self.writer.log().size(topic).0
     }
 }
 

@@ -90,7 +90,7 @@ fn an_expired_payload_leaves_the_disk_wherever_it_lies() {
             assert!(!log.has_secret(), "{lasting} {padding} {minutes} {restarts}");
             log.disk.lose_power();
             assert!(!log.has_secret());
-            assert_eq!(open(&log.disk.fork()).0.log().size("t").count, lasting);
+            assert_eq!(open(&log.disk.fork()).0.log().size("t").0, lasting);
         }
     }
 }
