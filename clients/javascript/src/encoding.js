@@ -11,6 +11,15 @@ export function decode(bytes) {
   return (decoder ??= new TextDecoder("utf-8", { ignoreBOM: true })).decode(bytes);
 }
 
+/** Decodes a file, which may begin with a byte order mark. @param {Uint8Array} bytes */
+export function textOf(bytes) {
+  try {
+    return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
+  } catch {
+    throw new TypeError("it isn't UTF-8: save the file as UTF-8");
+  }
+}
+
 /** Copies bytes, so that all attempts send the same. @param {string | Uint8Array} payload */
 export function encode(payload) {
   if (typeof payload === "string") return (encoder ??= new TextEncoder()).encode(payload);
@@ -38,7 +47,7 @@ export function isEqual(one, other) {
 /** @param {{ payload?: string, payload_base64: string }} data */
 export function contentOf(data) {
   if (data.payload !== undefined) return { text: data.payload, payload: encode(data.payload) };
-  const payload = Uint8Array.from(atob(data.payload_base64), (char) => char.charCodeAt(0));
+  const payload = Uint8Array.fromBase64(data.payload_base64);
   return { text: decode(payload), payload };
 }
 
@@ -100,8 +109,9 @@ export function duration(what, time, least = 0) {
   return `${Math.ceil(milliseconds(what, time, least))}ms`;
 }
 
-/** `fetch` sends one byte per character. @param {string} what @param {string} value */
+/** A header has one byte per character. @param {string} what @param {string} value */
 export function header(what, value) {
+  if (typeof value === "string" && /^[!-~]+$/.test(value)) return value;
   if (typeof value !== "string" || !/^\P{Cc}+$/u.test(value) || value !== value.trim()) {
     throw new TypeError(`${what} must be printable text without spaces around it`);
   }

@@ -1,6 +1,6 @@
 // The files of `gossiperd export` and `import`: JSON Lines, with one key per line.
 
-import { contentOf, encode, isEqual } from "./encoding.js";
+import { contentOf, encode, isEqual, textOf } from "./encoding.js";
 
 /** @import { ImportPlan } from "../types.js" */
 /** @typedef {{ key: string, payload: Uint8Array<ArrayBuffer>, ttl: number | undefined }} Item */
@@ -11,7 +11,6 @@ const PAYLOADS = ["payload", "value", "payload_base64"];
 // `gossiperd keys --json` also prints these.
 const IGNORED = "id version time_ms publisher author expires_in_ms topic request".split(" ");
 const FIELDS = ["key", "lifetime_ms", ...PAYLOADS, ...IGNORED];
-const CTRL_Z = "\x1a";
 const LONE_SURROGATE = /\p{Cs}/u;
 
 /** @param {any[]} entries As a node lists them. */
@@ -22,34 +21,23 @@ export function exportOf(entries) {
 }
 
 /**
- * Checks the whole file. A `TypeError` names the line.
+ * Checks the whole file. A `TypeError` names the line, or the item of an array.
  * @param {string | Uint8Array} content @param {string} prefix
  */
 export function parse(content, prefix) {
-  let text = (typeof content === "string" ? content : decode(encode(content))).trimEnd();
-  if (text.endsWith(CTRL_Z)) text = text.slice(0, -1).trimEnd();
+  const text = typeof content === "string" ? content : textOf(encode(content));
   const isArray = text.trimStart().startsWith("[");
-  if (isArray && !text.endsWith("]")) throw at(text, text.length, "the array doesn't end");
+  /** @type {any[]} */
+  const parts = isArray ? at("the array", () => JSON.parse(text.trim())) : text.split(/\r\n?|\n/);
   /** @type {Map<string, Item>} */
   const items = new Map();
-  const filler = isArray ? /[\s,]/ : /\s/;
-  for (let start = isArray ? text.indexOf("[") + 1 : 0; start < text.length - +isArray;) {
-    if (filler.test(text[start])) {
-      start++;
-      continue;
-    }
-    try {
-      const { end, fields } = scan(text, start);
-      const data = JSON.parse(text.slice(start, end));
-      if (Object.keys(data).length < fields) throw new Error("a field comes twice");
-      const item = itemOf(data, prefix);
+  for (const [index, part] of parts.entries()) {
+    if (!isArray && !part.trim()) continue;
+    at(`${isArray ? "item" : "line"} ${index + 1}`, () => {
+      const item = itemOf(isArray ? part : JSON.parse(part.trim()), prefix);
       if (items.has(item.key)) throw new Error(`the key ${JSON.stringify(item.key)} comes twice`);
       items.set(item.key, item);
-      start = end;
-    } catch (/** @type {any} */ error) {
-      const { name, message } = error;
-      throw at(text, start, name === "SyntaxError" ? `it isn't valid JSON: ${message}` : message);
-    }
+    });
   }
   return [...items.values()];
 }
@@ -73,36 +61,11 @@ export function planOf(items, entries, prune) {
   return { ...plan, removed: prune ? [...present.keys()] : [] };
 }
 
-/** @param {Uint8Array} bytes */
-function decode(bytes) {
-  let encoding = "utf-8";
-  if (bytes[0] === 0xff || bytes[1] === 0) encoding = "utf-16le";
-  if (bytes[0] === 0xfe || bytes[0] === 0) encoding = "utf-16be";
-  try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
-  } catch {
-    const text = new TextDecoder(encoding).decode(bytes);
-    throw at(text, text.indexOf("\ufffd"), "it isn't UTF-8: save the file as UTF-8");
-  }
-}
-
-/** Finds the end of an object, and counts its fields. @param {string} text @param {number} start */
-function scan(text, start) {
-  if (text[start] !== "{") throw new Error('expected an object such as {"key":"a","payload":"b"}');
-  let [depth, fields, isQuoted] = [0, 0, false];
-  for (let index = start; index < text.length; index++) {
-    const char = text[index];
-    if (char === '"') isQuoted = !isQuoted;
-    else if (isQuoted) index += char === "\\" ? 1 : 0;
-    else if (char === ":" && depth === 1) fields++;
-    else if (char === "{") depth++;
-    else if (char === "}" && --depth === 0) return { end: index + 1, fields };
-  }
-  throw new SyntaxError("the object doesn't end");
-}
-
 /** @param {any} data @param {string} prefix @returns {Item} */
 function itemOf(data, prefix) {
+  if (typeof data !== "object" || data === null || Array.isArray(data)) {
+    throw new Error('expected an object such as {"key":"a","payload":"b"}');
+  }
   const unknown = Object.keys(data).find((name) => !FIELDS.includes(name));
   if (unknown === "flags") {
     // Without the field, the base64 in "value" would pass for text.
@@ -139,13 +102,21 @@ function payloadOf(data) {
   if (LONE_SURROGATE.test(text)) throw new Error(`${name} has half of a surrogate pair`);
   if (name !== "payload_base64") return encode(text);
   try {
-    return contentOf({ payload_base64: text.replaceAll("-", "+").replaceAll("_", "/") }).payload;
+    return Uint8Array.fromBase64(text.replaceAll("-", "+").replaceAll("_", "/"));
   } catch {
     throw new Error("payload_base64 isn't base64");
   }
 }
 
-/** @param {string} text @param {number} offset @param {string} problem */
-function at(text, offset, problem) {
-  return new TypeError(`line ${text.slice(0, offset).split(/\r\n?|\n/).length}: ${problem}`);
+/**
+ * Names the place in the file if `read` throws.
+ * @template T @param {string} place @param {() => T} read
+ */
+function at(place, read) {
+  try {
+    return read();
+  } catch (/** @type {any} */ error) {
+    const kind = error.name === "SyntaxError" ? "it isn't valid JSON: " : "";
+    throw new TypeError(`${place}: ${kind}${error.message}`, { cause: error });
+  }
 }

@@ -28,7 +28,7 @@ async function page(urls, foreign) {
   seen.push((await topic.latest().next()).value.value, await topic.get("k"));
   await topic.remove("k");
   seen.push(typeof (await topic.get("k")));
-  await topic.importKeys('{"key":"a","payload":"1"} {"key":"b","payload_base64":"/w=="}');
+  await topic.importKeys('{"key":"a","payload":"1"}\n{"key":"b","payload_base64":"/w=="}');
   seen.push(await topic.get("a"), (await topic.getBytes("b"))[0]);
   seen.push(await new Gossiper(urls).members().catch((error) => error.status));
   seen.push(await new Gossiper(foreign, { retryFor: 0 }).members().catch(String));

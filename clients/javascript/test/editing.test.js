@@ -11,7 +11,7 @@ const TOKENS = "token abc\n# name: alice\nadmin >\n";
 const each = (items, field) => items.map((it) => it[field]);
 
 test("a conditional write notices another change", async (cluster) => {
-  const topic = cluster.client(await cluster.newestNode()).topic("t");
+  const topic = cluster.client(await cluster.node()).topic("t");
   const first = await topic.set("k", "1", { ifAbsent: true });
   assert.equal((await topic.entry("k")).id, first.id);
   const second = await topic.set("k", "2", { ifMatch: first.id });
@@ -24,7 +24,7 @@ test("a conditional write notices another change", async (cluster) => {
 });
 
 test("a repeated write doesn't undo a later one", async (cluster) => {
-  const node = await cluster.newestNode();
+  const node = await cluster.node();
   const topic = cluster.client(node).topic("t");
   const lossy = cluster.client(await cluster.losingAnswers(node), { retryFor: 0 }).topic("t");
   for (const write of [(it, key) => it.set("k", "1", key), (it, key) => it.remove("k", key)]) {
@@ -36,7 +36,7 @@ test("a repeated write doesn't undo a later one", async (cluster) => {
 });
 
 test("the history names authors and restores values", async (cluster) => {
-  const node = await cluster.newestNode("--token-file", cluster.write("tokens", TOKENS));
+  const node = await cluster.node("--token-file", cluster.write("tokens", TOKENS));
   const topic = cluster.client(node, { token: "abc" }).topic("t");
   const ids = [];
   for (const value of [Uint8Array.of(255), "2", "3"])
@@ -61,7 +61,7 @@ test("the history names authors and restores values", async (cluster) => {
 });
 
 test("a restore skips the writes that repeat the current value", async (cluster) => {
-  const topic = cluster.client(await cluster.newestNode()).topic("t");
+  const topic = cluster.client(await cluster.node()).topic("t");
   const extend = (lists) => lists.flatMap((list) => ["on", "off", ""].map((it) => [...list, it]));
   for (const values of extend(extend(extend([[]])))) {
     const [key, ids] = [`k${values}`, []];
@@ -113,7 +113,7 @@ test("an import shows its plan, and keeps bytes and TTLs", async (cluster) => {
 });
 
 test("only a current node gives an empty export", async (cluster) => {
-  const [first, second] = await cluster.newestNodes(2);
+  const [first, second] = await cluster.nodes(2);
   const topic = cluster.client(first).topic("t");
   assert.equal(await topic.exportKeys(), "");
   assert.ok((await topic.set("known", "1", { reach: 2, reachTimeout: 60_000 })).reached);
@@ -135,8 +135,7 @@ test("an import reads files as people save them, and names the line of a mistake
     { key: "b", payload: Uint8Array.of(255), ttl: 5 },
   ];
   for (const text of FILES.valid) {
-    const wide = () => Buffer.from(text, "utf16le");
-    for (const content of [text, Buffer.from(text), wide(), wide().swap16()]) {
+    for (const content of [text, Buffer.from(text)]) {
       assert.deepEqual(parse(content, ""), items);
     }
   }
@@ -144,5 +143,10 @@ test("an import reads files as people save them, and names the line of a mistake
   for (const [line, problem] of Object.entries(FILES.invalid)) {
     assert.throws(() => parse(first + line, ""), new RegExp(`line 2: .*${problem}`));
   }
-  assert.throws(() => parse(Buffer.from(`${first}{"key":"ü"}`, "latin1"), ""), /line 2: .*UTF-8/);
+  for (const encoding of ["latin1", "utf16le"]) {
+    const content = Buffer.from(`\ufeff${first}{"key":"ü"}`, encoding);
+    assert.throws(() => parse(content, ""), /isn't UTF-8/);
+  }
+  assert.throws(() => parse(`[,,${first} ${first}]`, ""), /the array: it isn't valid JSON/);
+  assert.throws(() => parse(`[${first}, null]`, ""), /item 2: expected an object/);
 });
