@@ -155,7 +155,7 @@ export interface Message {
 export interface Details {
   /** Pass this as `ifMatch` to replace only this value. */
   id: string;
-  /** Of two changes of a key, the higher version wins. Nodes of version 0.4 don't say. */
+  /** Of two changes of a key, the higher version wins. A cache file of version 0.4 doesn't say. */
   version: number | undefined;
   time: Date;
   /** The node that accepted the write. */

@@ -20,12 +20,9 @@ const BYTES_MAX = 16 << 20;
 // After a batch was too large, the next ones are this many times smaller. Two such steps lead from
 // the largest batch to nginx's default limit.
 const SHRINK = 4;
-const METHOD_NOT_ALLOWED = 405;
 const TOO_LARGE = 413;
 // A URL can't name these keys, so they always go in a batch.
 const DOTS = [".", ".."];
-// `String.fromCharCode` takes its bytes as arguments, and engines limit their number.
-const ARGUMENTS_MAX = 8192;
 /** It is made on first use, because Jest's jsdom lacks the class. @type {TextDecoder | undefined} */
 let strictDecoder;
 
@@ -119,11 +116,7 @@ class Job {
       await this.#send({ method: "POST", path, body, field: "ids" }, lines.length);
       this.#done += lines.length;
     } catch (error) {
-      if (error instanceof RefusedError && error.status === METHOD_NOT_ALLOWED) {
-        // Releases up to 0.6.0 have the path, but not the method.
-        this.#bytesMax = 0;
-        this.#warn("the node is too old to take several changes at once");
-      } else if (error instanceof RefusedError && error.status === TOO_LARGE) {
+      if (error instanceof RefusedError && error.status === TOO_LARGE) {
         this.#bytesMax = body.length / SHRINK;
         this.#warn(`a request of ${body.length} bytes is too large (${plainMessage(error)})`);
       } else if (error instanceof UnavailableError) {
@@ -139,14 +132,15 @@ class Job {
   }
 
   /**
-   * Every release has these routes, and their body is no larger than the value.
+   * The body of these routes is no larger than the value.
    * @param {number} [retryFor]
    */
   async #sendOne(retryFor) {
     const write = this.#writes[this.#done];
     const { key, payload: body, ttl } = write;
     if (DOTS.includes(key)) {
-      await this.#sendDots(write, retryFor);
+      const path = `${this.#path}/keys`;
+      await this.#send({ method: "POST", path, body: lineOf(write), field: "ids", retryFor });
     } else {
       const [method, path] = [body ? "PUT" : "DELETE", `${this.#path}/keys/${segment(key)}`];
       const query = ttl ? { lifetime: duration("ttl", ttl) } : {};
@@ -154,18 +148,6 @@ class Job {
       await this.#send(request);
     }
     this.#done++;
-  }
-
-  /** @param {Write} write @param {number} [retryFor] */
-  async #sendDots(write, retryFor) {
-    const [path, body] = [`${this.#path}/keys`, lineOf(write)];
-    try {
-      await this.#send({ method: "POST", path, body, field: "ids", retryFor });
-    } catch (error) {
-      if (!(error instanceof RefusedError) || error.status !== METHOD_NOT_ALLOWED) throw error;
-      const reason = `the node is too old to take the key "${write.key}": upgrade the node`;
-      throw new RefusedError(reason, error.status);
-    }
   }
 
   /** Sends a request that has the next `count` writes. @param {Request} request */
@@ -206,11 +188,7 @@ function fieldsOf(payload) {
   } catch {
     // The payload isn't UTF-8.
   }
-  let binary = "";
-  for (let start = 0; start < payload.length; start += ARGUMENTS_MAX) {
-    binary += String.fromCharCode(...payload.subarray(start, start + ARGUMENTS_MAX));
-  }
-  return { payload_base64: btoa(binary) };
+  return { payload_base64: payload.toBase64() };
 }
 
 /**

@@ -15,7 +15,6 @@ import { areForeign } from "./status.js";
 /** @import { Memory } from "./replica.js" */
 /** @import { Steps } from "./slices.js" */
 
-// A variable keeps bundlers from looking for these modules when they build for a browser.
 const MODULES = [
   "node:fs/promises",
   "node:path",
@@ -75,9 +74,9 @@ export class Cache {
 
   /** Call this first. @returns {Promise<Memory | undefined>} */
   async load() {
-    const [fs, path, crypto, url, timers, { Buffer }] = await Promise.all(
-      MODULES.map((name) => import(/* webpackIgnore: true */ /* @vite-ignore */ name)),
-    );
+    // Bundlers leave this function alone, unlike an import.
+    const { getBuiltinModule } = /** @type {any} */ (globalThis).process;
+    const [fs, path, crypto, url, timers, { Buffer }] = MODULES.map((it) => getBuiltinModule(it));
     this.#node = { fs, path, crypto, timers, Buffer };
     const file = path.resolve(
       this.#file instanceof URL ? url.fileURLToPath(this.#file) : this.#file,

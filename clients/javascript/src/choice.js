@@ -48,7 +48,7 @@ export async function choose(urls, ask, timeout) {
     // A node that knows no other member may have lost its data, so no client moves there while it
     // has a choice.
     const mayStay = status.state === "caught_up" && url === urls[0];
-    if (status.state === "unknown" || isCaughtUpWithOthers(status) || mayStay) {
+    if (isCaughtUpWithOthers(status) || mayStay) {
       return { url, isCurrent: true };
     }
     fallback ??= url;

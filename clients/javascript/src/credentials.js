@@ -1,10 +1,8 @@
 // The client's token and its private CA, which may come from files that change.
 
-import { header } from "./encoding.js";
-import { PrivateCa } from "./tls.js";
-
-// A variable keeps bundlers from looking for this module when they build for a browser.
-const FS = "node:fs/promises";
+import { header, textOf } from "./encoding.js";
+import { certificatesOf } from "./tls.js";
+import { PrivateAgent } from "./transport.js";
 
 /** @typedef {"tokenFile" | "caFile"} FileOption */
 
@@ -15,7 +13,7 @@ export class Credentials {
   revision = 0;
   /** The token comes from a file that isn't a pipe. */
   canGetNewToken = false;
-  /** The last one counts. Streams may still use the others. @type {PrivateCa[]} */
+  /** The last one counts. Streams may still use the others. @type {PrivateAgent[]} */
   #cas = [];
   /** @type {{ option: FileOption, path: string | URL, text?: string }[]} */
   #files = [];
@@ -25,7 +23,7 @@ export class Credentials {
   /** @param {import("../types.js").Options} options */
   constructor(options) {
     if (options.token !== undefined) this.#setToken(options.token);
-    if (options.ca !== undefined) this.#cas.push(new PrivateCa(options.ca));
+    if (options.ca !== undefined) this.#cas.push(new PrivateAgent(certificatesOf(options.ca)));
     for (const name of /** @type {const} */ (["token", "ca"])) {
       const option = /** @type {const} */ (`${name}File`);
       const path = options[option];
@@ -61,14 +59,14 @@ export class Credentials {
   async #read() {
     for (const file of this.#files) {
       try {
-        const fs = await import(/* webpackIgnore: true */ /* @vite-ignore */ FS);
+        const fs = /** @type {any} */ (globalThis).process.getBuiltinModule("node:fs/promises");
         // A pipe can be read only once.
         const isFile = (await fs.stat(file.path)).isFile();
         if (file.text !== undefined && !isFile) continue;
         this.canGetNewToken ||= isFile && file.option === "tokenFile";
-        const text = await fs.readFile(file.path, "utf8");
+        const text = textOf(await fs.readFile(file.path));
         if (text === file.text) continue;
-        if (file.option === "caFile") this.#cas.push(new PrivateCa(text));
+        if (file.option === "caFile") this.#cas.push(new PrivateAgent(certificatesOf(text)));
         else this.#setToken(text);
         file.text = text;
         this.revision++;

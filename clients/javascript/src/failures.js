@@ -2,12 +2,16 @@
 
 import { ConflictError, GossiperError, RefusedError, UnavailableError } from "./errors.js";
 import { Miss } from "./retries.js";
-import { featuresOf } from "./status.js";
 import { isUntrusted } from "./tls.js";
+
+/** @import { Reply } from "./transport.js" */
 
 // The topic has used up its space. Another node would accept the write only to replicate it back.
 const INSUFFICIENT_STORAGE = 507;
 const PRECONDITION_FAILED = 412;
+const METHOD_NOT_ALLOWED = 405;
+// The oldest release of gossiperd that the client works with.
+const OLDEST = "0.13.0";
 // With these words, a node refuses the rest of a batch of which it has stored a part.
 const PARTLY_STORED = /has failed after [1-9]\d* of /;
 
@@ -16,25 +20,14 @@ const PARTLY_STORED = /has failed after [1-9]\d* of /;
  * @typedef {object} Exchange
  * @property {boolean} isWrite The client has begun to send a write.
  * @property {boolean} isBatch
- * @property {Response} [response]
+ * @property {Reply} [response]
  * @property {boolean} isPage The response wasn't a node's.
  */
 
-/**
- * Releases up to 0.6.0 send no codes. This is the only function that knows their sentences.
- * @param {any} body @returns {string | undefined}
- */
-export function codeOf(body) {
-  if (typeof body?.code === "string") return body.code;
-  if (body?.error === "the key has no value") return "no_value";
-  return body?.error === "the node hasn't caught up yet" ? "not_caught_up" : undefined;
-}
-
-/** Node gives the cause of a failed `fetch`. Browsers hide it. @param {any} error */
+/** Browsers hide the cause of a failed `fetch`. @param {any} error */
 export function describe(error) {
-  const reason = String(
-    error?.cause?.message || error?.cause?.code || error?.message || error,
-  ).trim();
+  const source = error instanceof TypeError ? (error.cause ?? error) : error;
+  const reason = String(source?.message || source?.code || source).trim();
   if (isUntrusted(error) && /unable to|signed certificate/.test(reason)) {
     return `${reason}; for a private CA, pass the option ca`;
   }
@@ -45,11 +38,13 @@ export function describe(error) {
   return `${reason} (the node is unreachable, or lacks --allow-origin ${globalThis.location.origin})`;
 }
 
-/** @param {string} url @param {Response} response @param {unknown} [error] The body's `error`. */
-export function errorOf(url, { ok, status, statusText, headers }, error) {
+/** @param {string} url @param {Reply} response @param {unknown} [error] The body's `error`. */
+export function errorOf(url, { status, statusText, headers }, error) {
   // HTTP/2 has no status text.
   const reason = typeof error === "string" ? error : statusText || "no reason given";
-  if (ok) return new GossiperError(`${url} doesn't answer like a node`);
+  if (isSuccess(status)) {
+    return new GossiperError(`${url} doesn't answer like a node of version ${OLDEST} or later`);
+  }
   if (status < 400) return new GossiperError(`${url} redirects: use the final URL`);
   if ((status >= 500 && status !== INSUFFICIENT_STORAGE) || status === 408 || status === 429) {
     return new UnavailableError(`${reason} (HTTP ${status})`);
@@ -58,7 +53,17 @@ export function errorOf(url, { ok, status, statusText, headers }, error) {
     const currentId = headers.get("etag")?.replace(/^W\/|"/g, "");
     return Object.assign(new ConflictError(reason, status), { currentId });
   }
-  return new RefusedError(reason === error ? reason : `${url}: ${reason}`, status);
+  if (reason !== error) return new RefusedError(`${url}: ${reason}`, status);
+  // A node refuses the methods and parameters that it doesn't know.
+  const isUnknown =
+    status === METHOD_NOT_ALLOWED || (status === 400 && /unknown field `/.test(reason));
+  const advice = isUnknown ? `; the node may be older than ${OLDEST}: upgrade it` : "";
+  return new RefusedError(reason + advice, status);
+}
+
+/** A browser gives a redirect the status 0. @param {number} status */
+export function isSuccess(status) {
+  return status >= 200 && status < 300;
 }
 
 /**
@@ -69,8 +74,6 @@ export function missOf(url, error, { isWrite, isBatch, response, isPage }, isCut
   const miss = new Miss(url, causeOf(error, isPage), error);
   miss.mayHaveApplied = isWrite && mayHaveApplied(error, response, isBatch);
   miss.needsMoreTime = isWrite && isCutShort && !response;
-  const isFromOldNode = response && !isPage && featuresOf(response.headers).length === 0;
-  if (isFromOldNode && error instanceof RefusedError) miss.oldNodeStatus = error.status;
   return miss;
 }
 
@@ -82,13 +85,13 @@ function causeOf(error, isPage) {
 
 /**
  * Whether a node may have carried out a request that has failed with this error.
- * @param {unknown} error @param {Response | undefined} response @param {boolean} isBatch
+ * @param {unknown} error @param {Reply | undefined} response @param {boolean} isBatch
  */
 function mayHaveApplied(error, response, isBatch) {
   if (!response) return !isUntrusted(error) && !isUnconnected(error);
   if (error instanceof RefusedError && PARTLY_STORED.test(error.reason)) return true;
-  const { ok, status } = response;
-  return ok || (status >= 500 && (isBatch || status !== INSUFFICIENT_STORAGE));
+  const { status } = response;
+  return isSuccess(status) || (status >= 500 && (isBatch || status !== INSUFFICIENT_STORAGE));
 }
 
 /** Whether no connection was made. Browsers don't tell. @param {any} error @returns {boolean} */
@@ -98,7 +101,7 @@ function isUnconnected(error) {
   if (Array.isArray(error.errors)) return error.errors.every(isUnconnected);
   return (
     ["connect", "getaddrinfo"].includes(error.syscall) ||
-    error.code === "UND_ERR_CONNECT_TIMEOUT" ||
+    error.code === "ERR_PROXY_TUNNEL" ||
     isUnconnected(error.cause)
   );
 }

@@ -2,7 +2,7 @@
 
 import { addDoubt } from "./doubt.js";
 import { duration } from "./encoding.js";
-import { GossiperError, RefusedError, UnavailableError } from "./errors.js";
+import { GossiperError, UnavailableError } from "./errors.js";
 import { Miss } from "./retries.js";
 import { Alarm, onAbort } from "./signals.js";
 import { isUntrusted } from "./tls.js";
@@ -68,7 +68,7 @@ export class Hold {
 
   /**
    * @param {Nodes} nodes @param {Set<Closable>} active
-   * @param {{ path: string, key: string, body: BodyInit, ttl: number }} value
+   * @param {{ path: string, key: string, body: Uint8Array<ArrayBuffer>, ttl: number }} value
    */
   constructor(nodes, active, { path, key, body, ttl }) {
     const lifetime = duration("ttl", ttl, 1);
@@ -219,10 +219,7 @@ export class Hold {
     });
     if (!(outcome instanceof Miss)) return outcome;
     this.#isInDoubt ||= outcome.mayHaveApplied;
-    const isInvalid = outcome.error instanceof RefusedError && outcome.error.status === 400;
-    if (request.method !== "DELETE" || !isInvalid) throw outcome.error;
-    // Nodes up to version 0.6.0 refuse a removal with a TTL.
-    return this.#nodes.send(url, { ...request, query: { ...request.query, lifetime: undefined } });
+    throw outcome.error;
   }
 
   async #close() {

@@ -7,7 +7,6 @@ import { statusOf } from "./status.js";
 
 // The most keys that a node puts on a page.
 const PAGE_MAX = 1000;
-const LAST_CHARACTER = "\u{10ffff}";
 
 /** Returns the keys that begin with a prefix, sorted, as a node writes them. */
 export class Listing {
@@ -77,27 +76,18 @@ export class Listing {
     }
   }
 
-  /**
-   * A node of version 0.4 can't select by prefix, so its list begins a little earlier.
-   * @param {string} prefix @param {number} limit @param {AbortSignal} [signal]
-   */
+  /** @param {string} prefix @param {number} limit @param {AbortSignal} [signal] */
   async *#pages(prefix, limit, signal) {
-    const start = before(prefix);
-    const query = { limit, after: start };
-    const optional = prefix ? { prefix } : undefined;
-    const check = (/** @type {any} */ page) => checkPage(page, prefix);
-    const request = { path: `${this.#path}/keys`, query, optional, field: "keys", check, signal };
-    const isWanted = (/** @type {any} */ data) => data.key.startsWith(prefix);
-    const isEarly = (/** @type {any} */ data) =>
-      start.endsWith(LAST_CHARACTER) && data.key.startsWith(start);
+    /** @type {import("./encoding.js").Query} */
+    const query = { limit, prefix: prefix || undefined };
+    const request = { path: `${this.#path}/keys`, query, field: "keys", check: checkPage, signal };
     for (;;) {
       const { body, headers } = await this.#nodes.request(request);
       /** @type {any[]} */
       const keys = body.keys;
       const { state } = statusOf(headers);
-      const isCurrent = ["caught_up", "unknown"].includes(state);
-      yield { entries: keys.filter(isWanted), state, isCurrent };
-      if (!body.more || keys.some((it) => !isWanted(it) && !isEarly(it))) return;
+      yield { entries: keys, state, isCurrent: state === "caught_up" };
+      if (!body.more) return;
       query.after = body.next;
     }
   }
@@ -105,20 +95,10 @@ export class Listing {
 
 /**
  * Leaving out a damaged key would make it look absent.
- * @param {{ keys: any[] }} page @param {string} prefix
+ * @param {{ keys: any[] }} page
  */
-function checkPage({ keys }, prefix) {
-  const entry = keys.find((it) => it.damaged && it.key.startsWith(prefix));
+function checkPage({ keys }) {
+  const entry = keys.find((it) => it.damaged);
   if (!entry) return;
   throw new UnavailableError(`the key ${JSON.stringify(entry.key)} is damaged: ${entry.error}`);
-}
-
-/** Returns a name that sorts shortly before `prefix`. @param {string} prefix */
-function before(prefix) {
-  const characters = [...prefix];
-  const last = characters.pop()?.codePointAt(0) ?? 0;
-  if (last <= 1) return characters.join("");
-  // Surrogates aren't characters.
-  const previous = String.fromCodePoint(last === 0xe000 ? 0xd7ff : last - 1);
-  return characters.join("") + previous + LAST_CHARACTER;
 }

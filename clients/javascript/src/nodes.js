@@ -1,19 +1,18 @@
 // Sends requests to one node until it fails or is isolated, and then to another.
 
-import { readerOf } from "./bodies.js";
 import { KNOWN_FOR, REFUSED, choose } from "./choice.js";
 import { Credentials } from "./credentials.js";
 import { addDoubt } from "./doubt.js";
 import { decode, milliseconds, search } from "./encoding.js";
 import { GossiperError, RefusedError, UnavailableError, isDenial } from "./errors.js";
-import { codeOf, describe, errorOf, missOf } from "./failures.js";
-import { fetchWithHttp1 } from "./http1.js";
+import { describe, errorOf, isSuccess, missOf } from "./failures.js";
 import { Probes } from "./probes.js";
 import { Miss, leavesDoubt, nextStep, partsMax } from "./retries.js";
 import { STRANDED_FOR, Search } from "./search.js";
 import { TIMER_MAX, onAbort } from "./signals.js";
-import { featuresOf, statusOf } from "./status.js";
+import { statusOf } from "./status.js";
 import { isUntrusted } from "./tls.js";
+import { Endpoint } from "./transport.js";
 import { Turns } from "./turns.js";
 import { Vigil } from "./vigil.js";
 import { neverFailing, traceOf } from "./warnings.js";
@@ -33,16 +32,19 @@ const OPENING_TURN = 1000;
 const MEMBERS = { path: "/v1/members", field: "members" };
 
 /** @import { Exchange } from "./failures.js" */
+/** @import { Call, HeaderList, Reply } from "./transport.js" */
 
 /** @typedef {{ close(): Promise<void> }} Closable */
-/** @typedef {{ status: number, body: any, headers: Headers, hasOptional?: boolean }} Answer */
+/** @typedef {{ status: number, body: any, headers: HeaderList }} Answer */
+/** @typedef {Pick<Reply, "read"> & Pick<Call, "cancel">} EventBody */
+/** @typedef {{ cancel?: () => void }} Work `cancel` is called if the work is given up. */
 
 /**
  * @typedef {object} Request
  * @property {string} path
  * @property {string} [method]
  * @property {import("./encoding.js").Query} [query]
- * @property {BodyInit} [body]
+ * @property {Uint8Array<ArrayBuffer>} [body]
  * @property {Record<string, string>} [headers]
  * @property {string} [expects] The content type of the answer, or "" for no content.
  * @property {string} [field] A field that a node's JSON answer always has.
@@ -55,28 +57,23 @@ const MEMBERS = { path: "/v1/members", field: "members" };
  * @property {number} [timeout] A limit for the whole of one attempt, if it is below the client's
  *   limit for silence.
  * @property {number} [partsMax] For how many parts of a large body the attempt gets another timeout.
- * @property {import("./encoding.js").Query} [optional] More of the query. If a node of version 0.4
- *   refuses it, the request is sent without it.
- * @property {string} [needs] The request only goes to a node that has shown this feature.
  * @property {number} [workMax] How long the node may work on the request, provided that it answers
  *   probes meanwhile.
  * @property {boolean} [isIdempotent] The write has no idempotency key, but a second copy would
  *   change nothing.
- * @property {boolean} [isBatch] It publishes several messages. Nodes up to 0.11.0 don't say if
- *   they store some before a 507.
+ * @property {boolean} [isBatch] It publishes several messages, so a 507 leaves in doubt whether the
+ *   node has stored some of them.
  */
 
 export class Nodes {
-  /** The features in each node's last answer. @type {Map<string, string[]>} */
-  features = new Map();
   /** Asks nodes for their status, so that views can choose the most current node. */
   probes = new Probes((url, signal) => this.#askForStatus(url, signal));
   #urls;
   #credentials;
-  /** @type {Set<AbortController>} */
+  /** @type {Record<string, Endpoint>} */
+  #endpoints = {};
+  /** Each function gives up some work that is under way. @type {Set<() => void>} */
   #running = new Set();
-  /** It lasts until a request succeeds. A load balancer may fail every second one. */
-  #refusesOptional = new Set();
   /** The nodes whose last answer has said so. @type {Set<string>} */
   #isolated = new Set();
   /** Until when each node's last answer is recent, unless it has failed since. @type {Map<string, number>} */
@@ -114,7 +111,10 @@ export class Nodes {
     }
     this.#turns = new Turns(maxRequests);
     this.#slowTurns = new Turns(maxRequests);
-    for (const url of this.#urls) this.#openings[url] = new Turns(OPENINGS_MAX);
+    for (const url of this.#urls) {
+      this.#openings[url] = new Turns(OPENINGS_MAX);
+      this.#endpoints[url] = new Endpoint(url);
+    }
     if (options.ca !== undefined || options.caFile !== undefined) {
       for (const url of this.#urls.filter((url) => url.startsWith("http:"))) {
         warn(`${url} doesn't use TLS, although ca is set: write https://`);
@@ -247,9 +247,8 @@ export class Nodes {
     this.report(`${url} is isolated; moving to ${better}`);
   }
 
-  /** @param {string} url @param {Headers} headers */
+  /** @param {string} url @param {HeaderList} headers */
   #observe(url, headers) {
-    this.features.set(url, featuresOf(headers));
     this.#knownUntil.set(url, performance.now() + KNOWN_FOR);
     if (this.count > 1 && statusOf(headers).state === "isolated") {
       this.#isolated.add(url);
@@ -261,7 +260,7 @@ export class Nodes {
 
   close() {
     this.#isClosed = true;
-    for (const controller of this.#running) controller.abort();
+    for (const abort of this.#running) abort();
     this.#credentials.close();
   }
 
@@ -373,46 +372,12 @@ export class Nodes {
   }
 
   /**
-   * Makes one attempt. The caller must cancel the body of an event stream.
+   * Makes one attempt, and repeats it after a refusal if the token or the CA has changed in its
+   * file. The caller must cancel the body of an event stream.
    * @param {string} url @param {Request} request
    * @returns {Promise<Answer | Miss>}
    */
   async trySend(url, request) {
-    const { needs, optional, signal } = request;
-    if (needs && !this.features.get(url)?.includes(needs)) {
-      const probe = await this.#send(url, { ...MEMBERS, signal });
-      const miss = probe instanceof Miss ? probe : this.#require(url, needs);
-      if (miss) return miss;
-    }
-    if (!(optional && this.#refusesOptional.has(url))) {
-      const query = { ...request.query, ...optional };
-      const outcome = await this.#send(url, { ...request, query });
-      if (!(outcome instanceof Miss)) return { ...outcome, hasOptional: true };
-      if (![400, 404, 405].includes(outcome.oldNodeStatus ?? 0)) return outcome;
-      // A load balancer has chosen another node, or the node was downgraded.
-      const tooOld = needs && this.#require(url, needs);
-      if (tooOld) return tooOld;
-      if (!optional || outcome.oldNodeStatus !== 400) return outcome;
-      this.#refusesOptional.add(url);
-    }
-    const outcome = await this.#send(url, request);
-    if (!(outcome instanceof Miss)) this.#refusesOptional.delete(url);
-    return outcome;
-  }
-
-  /** Returns a miss if the node lacks the feature. @param {string} url @param {string} feature */
-  #require(url, feature) {
-    if (this.features.get(url)?.includes(feature)) return undefined;
-    this.avoid(url);
-    const error = new UnavailableError(`${url} lacks the feature "${feature}": upgrade the node`);
-    return new Miss(url, "tooOld", error);
-  }
-
-  /**
-   * Repeats a refused request if the token or the CA has changed in its file.
-   * @param {string} url @param {Request} request
-   */
-  async #send(url, request) {
     const credentials = this.#credentials;
     if (!credentials.isLoaded) await credentials.load();
     const { revision } = credentials;
@@ -426,36 +391,35 @@ export class Nodes {
 
   /** @param {string} url @param {Request} request @returns {Promise<Answer | Miss>} */
   async #sendOnce(url, request) {
-    const { path, method = "GET", query = {}, body, headers, expects, wait = 0 } = request;
+    const { path, method = "GET", query, body, headers, expects, wait = 0 } = request;
     const timeout = Math.min(this.timeout, request.timeout ?? Infinity);
-    const vigil = new Vigil(timeout, body, request.partsMax ?? 0, request.workMax ?? 0);
+    const vigil = new Vigil(
+      timeout,
+      body?.length ?? 0,
+      request.partsMax ?? 0,
+      request.workMax ?? 0,
+    );
     const silence = timeout < this.timeout ? undefined : vigil.silence;
     // A proxy that compresses a stream can hold events back. Browsers drop this header.
     const encoding = expects === EVENTS ? { "accept-encoding": "identity" } : undefined;
     /** @type {Exchange} */
     const seen = { isWrite: false, isBatch: request.isBatch ?? false, isPage: false };
-    const exchange = async (/** @type {AbortSignal} */ signal) => {
+    const exchange = async (/** @type {Work} */ work) => {
       seen.isWrite = method !== "GET";
-      // Unlike the attempt's signal, this can still end a stream that has opened.
-      const stop = new AbortController();
-      onAbort(signal, () => stop.abort());
-      let answer = this.#fetch(url + path + search(query), {
+      const call = this.#call(url, {
         method,
-        body,
-        signal: stop.signal,
+        path: query ? path + search(query) : path,
         headers: { ...this.#credentials.headers, ...encoding, ...headers },
-        // Following a redirect can turn a POST into a GET, which would look like a success.
-        redirect: "manual",
-        // Chromium repeats the preflight of each request that bypasses its cache, and Cloudflare
-        // Workers refuse the mode "default" if it is named.
-        ...(method === "GET" && { cache: "no-store" }),
+        body,
       });
+      work.cancel = call.cancel;
+      let answer = call.reply;
       if (vigil.isLong) {
         const others = this.#urls.filter((it) => it !== url).map((it) => this.#probeOf(it));
         answer = vigil.wait(answer, this.#probeOf(url), others);
       }
       seen.response = await answer;
-      return this.#read(url, request, seen.response, vigil, seen, stop);
+      return this.#read(url, request, seen.response, vigil, seen, call);
     };
     try {
       return await this.attempt(url, timeout + wait, request.signal, exchange, 0, silence);
@@ -467,21 +431,23 @@ export class Nodes {
 
   /**
    * Throws unless the response is a node's success.
-   * @param {string} url @param {Request} request @param {Response} response @param {Vigil} vigil
-   * @param {Exchange} seen @param {AbortController} stop @returns {Promise<Answer>}
+   * @param {string} url @param {Request} request @param {Reply} response @param {Vigil} vigil
+   * @param {Exchange} seen @param {Call} call @returns {Promise<Answer>}
    */
-  async #read(url, request, response, vigil, seen, stop) {
+  async #read(url, request, response, vigil, seen, call) {
     const { expects = JSON_TYPE, field } = request;
-    const { ok, status, headers } = response;
-    const reader = readerOf(response, stop);
+    const { status, headers } = response;
     const page = () => {
       this.avoid(url);
       seen.isPage = true;
       return errorOf(url, response);
     };
-    if (!ok) {
-      const refusal = await vigil.read(response, reader).then(parse, () => undefined);
-      const [reason, code] = [refusal?.error, codeOf(refusal)];
+    if (!isSuccess(status)) {
+      const refusal = await vigil.read(response).then(parse, () => undefined);
+      const [reason, code] = [
+        refusal?.error,
+        typeof refusal?.code === "string" ? refusal.code : undefined,
+      ];
       if (typeof reason !== "string") throw page();
       this.#observe(url, headers);
       if (code && code === request.tolerates) return { status, headers, body: undefined };
@@ -490,12 +456,17 @@ export class Nodes {
       throw error;
     }
     const type = headers.get("content-type")?.toLowerCase() ?? "";
-    if (expects ? !type.startsWith(expects) : status !== 204) {
-      reader?.cancel().catch(() => {});
+    const isExpected = expects ? type.startsWith(expects) : status === 204;
+    // The nodes that lack this header are so old that they ignore idempotency keys.
+    if (!isExpected || !headers.get("gossiper-features")) {
+      call.cancel();
       throw page();
     }
     /** @type {any} */
-    let body = expects === EVENTS ? reader : await vigil.read(response, reader);
+    let body =
+      expects === EVENTS
+        ? { read: () => response.read(), cancel: call.cancel }
+        : await vigil.read(response);
     if (expects === JSON_TYPE) {
       body = parse(body);
       // Without a length, only its syntax shows that an answer has broken off.
@@ -515,30 +486,31 @@ export class Nodes {
    */
   #probeOf(url) {
     return async (signal) => {
+      const { headers } = this.#credentials;
+      const call = this.#call(url, { method: "GET", path: MEMBERS.path, headers });
+      const stopListening = onAbort(signal, call.cancel);
       try {
-        const { headers } = this.#credentials;
-        const init = { signal, headers, redirect: "manual", cache: "no-store" };
-        const response = await this.#fetch(url + MEMBERS.path, /** @type {RequestInit} */ (init));
-        await response.arrayBuffer();
+        const response = await call.reply;
+        while (await response.read());
         return true;
       } catch {
         return false;
+      } finally {
+        stopListening();
       }
     };
   }
 
-  /** @param {string} url @param {RequestInit} request */
-  #fetch(url, request) {
-    const { ca } = this.#credentials;
-    if (ca && url.startsWith("https:")) return ca.fetch(url, request);
-    return fetchWithHttp1(url, request);
+  /** @param {string} url @param {import("./transport.js").Outgoing} request */
+  #call(url, request) {
+    return this.#endpoints[url].send(request, this.#credentials.ca);
   }
 
   /**
    * Limits the time of some I/O, and moves on to the next node if it fails.
    * @template T
    * @param {string} url @param {number} time @param {AbortSignal | undefined} signal
-   * @param {(signal: AbortSignal) => Promise<T>} work
+   * @param {(work: Work) => Promise<T>} work
    * @param {number} [spent] The part of the time that has passed already.
    * @param {() => number} [silence] The time since the last sign of life, which restarts the limit.
    */
@@ -580,14 +552,20 @@ export class Nodes {
    * Rejects when the time is up, the signal aborts, or the client closes.
    * @template T
    * @param {number} time @param {AbortSignal | undefined} signal
-   * @param {(signal: AbortSignal) => Promise<T>} work
+   * @param {(work: Work) => Promise<T>} work
    * @returns {Promise<T>}
    */
   async #within(time, signal, work, spent = 0, silence = () => Infinity) {
     this.check(signal);
     const left = Math.max(time - spent, Math.min(time, LAST_LOOK));
-    const controller = new AbortController();
-    const abort = () => controller.abort();
+    const { promise, resolve, reject } = Promise.withResolvers();
+    // Unlike an `AbortController`, this costs nothing unless it is used.
+    /** @type {Work} */
+    const handle = {};
+    const abort = () => {
+      reject(new Error(`no answer for ${time} ms`));
+      handle.cancel?.();
+    };
     const after = (/** @type {number} */ delay, /** @type {boolean} */ isLast) =>
       setTimeout(expire, Math.min(delay, TIMER_MAX), isLast);
     // If the process stalls beyond the first step, the second one still reads what has arrived.
@@ -599,16 +577,14 @@ export class Nodes {
     };
     let timer = after(0.9 * left, false);
     const stopListening = onAbort(signal, abort);
-    this.#running.add(controller);
+    this.#running.add(abort);
     try {
-      return await new Promise((resolve, reject) => {
-        controller.signal.onabort = () => reject(new Error(`no answer for ${time} ms`));
-        work(controller.signal).then(resolve, reject);
-      });
+      work(handle).then(resolve, reject);
+      return await promise;
     } finally {
       clearTimeout(timer);
       stopListening();
-      this.#running.delete(controller);
+      this.#running.delete(abort);
     }
   }
 }
@@ -622,7 +598,7 @@ function mayMove({ path }) {
 function baseOf(url) {
   const page = globalThis.location?.href;
   const form = page ? /^(https?:\/)?\//i : /^https?:\/\//i;
-  // `fetch` refuses passwords, and the API's paths can't follow a query or a fragment.
+  // A browser's `fetch` refuses passwords, and the API's paths can't follow a query or a fragment.
   if (/\/\/[^/]*@|[?#]/.test(String(url))) {
     throw new TypeError("a node's URL can't have a user, a password, a ?query, or a #fragment");
   }

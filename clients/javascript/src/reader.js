@@ -1,7 +1,7 @@
 // Acknowledges the messages that a reader has handled.
 
 import { keepingDoubt } from "./doubt.js";
-import { segment } from "./encoding.js";
+import { encode, segment } from "./encoding.js";
 import { GossiperError, RefusedError, mayPass } from "./errors.js";
 import { EVENTS } from "./nodes.js";
 import { reasonOf } from "./warnings.js";
@@ -178,7 +178,7 @@ export class Reader {
 
   /** @param {string} position @param {Limits} limits */
   async #store(position, limits) {
-    const body = JSON.stringify({ position });
+    const body = encode(JSON.stringify({ position }));
     // Delivery waits for this, so it leaves a hung node as soon as the stream would.
     const { count, idleTimeout } = this.#nodes;
     const timeout = count > 1 ? Math.max(idleTimeout, TIMEOUT_MIN) : Infinity;
@@ -192,7 +192,7 @@ export class Reader {
       const query = { topic: this.#cursor.patterns, reader: this.#name };
       const create = { path: "/v1/events", query, expects: EVENTS, timeout, ...limits };
       await keepingDoubt(error, limits.signal, async () => {
-        (await this.#nodes.request(create)).body.cancel().catch(() => {});
+        (await this.#nodes.request(create)).body.cancel();
         await this.#nodes.request(store);
       });
     }

@@ -1,22 +1,18 @@
 // Decides what follows a failed attempt of a request. It does no I/O, and reads no clock.
 // `clients/README.md` has the contract in words, and `clients/request-cases.txt` has its cases.
 
-import { RefusedError } from "./errors.js";
-
 /** @import { GossiperError } from "./errors.js" */
 
 // A large write's first attempt gets this many further timeouts, and each retry twice as many.
 // Behind a load balancer, a healthy node may answer the probes for a frozen one.
 const FIRST_PARTS_MAX = 3;
-export const NOT_IMPLEMENTED = 501;
 
 /**
  * - `unavailable`: The URL gave no answer, or one such as 503 that may pass.
  * - `untrusted`: The client has rejected the URL's certificate.
- * - `tooOld`: The node lacks a feature, and has done nothing. Another node may have the feature.
  * - `page`: The answer wasn't a node's, but for example a proxy's login page.
  * - `final`: No other attempt would help: a node has refused the request, or the client is closed.
- * @typedef {"unavailable" | "untrusted" | "tooOld" | "page" | "final"} Cause
+ * @typedef {"unavailable" | "untrusted" | "page" | "final"} Cause
  */
 
 /** A failed attempt. */
@@ -25,8 +21,6 @@ export class Miss {
   mayHaveApplied = false;
   /** The attempt has ended although its large body may only need more time. */
   needsMoreTime = false;
-  /** The status of a refusal by a node of version 0.4 or earlier. @type {number | undefined} */
-  oldNodeStatus;
 
   /** @param {string} url @param {Cause} cause @param {GossiperError} error */
   constructor(url, cause, error) {
@@ -63,9 +57,6 @@ export function nextStep(policy, misses, isLate) {
     new Set(causedBy(cause).map((miss) => miss.url)).size === policy.urlCount;
 
   if (last.cause === "final") return fail(last.error);
-  if (isEverywhere("tooOld")) return fail(new RefusedError(last.error.message, NOT_IMPLEMENTED));
-  // An old node has done nothing, so even a request with only one attempt goes to the next URL.
-  if (last.cause === "tooOld" && !hasTriedAll) return { action: "retry" };
   if (!policy.mayRetry || (last.mayHaveApplied && !policy.mayRepeat)) return fail(last.error);
   if (last.needsMoreTime) return { action: "retry" };
   // A page usually shows a wrong URL or a missing login, which waiting doesn't cure.

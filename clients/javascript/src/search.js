@@ -19,7 +19,7 @@ export class Search {
   #began = performance.now();
 
   /**
-   * @param {string[]} urls @param {import("./probes.js").Probes<{ headers: Headers }>} probes
+   * @param {string[]} urls @param {import("./probes.js").Probes<import("./nodes.js").Answer>} probes
    * @param {(url: string) => void} onFound @param {() => void} onSlow
    */
   constructor(urls, probes, onFound, onSlow) {

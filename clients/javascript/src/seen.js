@@ -41,7 +41,9 @@ export class Seen {
    * @param {Message} message @param {string} request
    */
   #addRequest({ topic, payload, time }, request) {
-    const fnv1a = payload.reduce((hash, byte) => Math.imul(hash ^ byte, 0x01000193), 0x811c9dc5);
+    let fnv1a = 0x811c9dc5 | 0;
+    // With a callback or an iterator, this would take longer than receiving the payload.
+    for (let at = 0; at < payload.length; at++) fnv1a = Math.imul(fnv1a ^ payload[at], 0x01000193);
     const name = JSON.stringify([topic, request, fnv1a]);
     const earlier = this.#requests.get(name) ?? -Infinity;
     if (Math.abs(time.getTime() - earlier) < REQUEST_LIFETIME) return false;

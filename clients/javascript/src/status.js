@@ -1,19 +1,18 @@
 // A node's own account of how current it is.
 
 /**
- * Nodes of version 0.4 and earlier report nothing, so their state is "unknown".
  * @typedef {object} Status
- * @property {string} state "caught_up", "catching_up", "isolated", or "unknown".
+ * @property {string} state "caught_up", "catching_up", "isolated", or "unknown" until a node has said.
  * @property {number} up How many members are up.
  * @property {number} members
  */
 
 /** @type {Status} */
-export const UNKNOWN = { state: "unknown", up: 0, members: 0 };
+const UNKNOWN = { state: "unknown", up: 0, members: 0 };
 /** @type {Status} */
 export const WORST = { state: "isolated", up: 0, members: 0 };
 
-/** @param {Headers} headers @returns {Status} */
+/** @param {import("./transport.js").HeaderList} headers @returns {Status} */
 export function statusOf(headers) {
   const state = headers.get("gossiper-status");
   const count = (/** @type {string} */ name) => Number(headers.get(`gossiper-${name}`));
@@ -27,7 +26,7 @@ export function statusOfEvent(data) {
 
 /** Whether a watcher has no reason to look for another node. @param {Status} status */
 export function isGood({ state, up, members }) {
-  return state === "unknown" || (state === "caught_up" && members > 1 && 2 * up > members);
+  return state === "caught_up" && members > 1 && 2 * up > members;
 }
 
 /** A node that has lost its data can take itself for a cluster of one. @param {Status} status */
@@ -42,8 +41,7 @@ export function isBetter(one, other) {
 
 /** A node without members may have lost its data, so it comes last. @param {Status} status */
 function level(status) {
-  if (isCaughtUpWithOthers(status)) return 2;
-  return status.state === "unknown" ? 1 : 0;
+  return Number(isCaughtUpWithOthers(status));
 }
 
 /**
@@ -52,9 +50,4 @@ function level(status) {
  */
 export function areForeign(one, other) {
   return one.length > 0 && other.length > 0 && !one.some((id) => other.includes(id));
-}
-
-/** Returns none for a node of version 0.4 or earlier. @param {Headers} headers */
-export function featuresOf(headers) {
-  return (headers.get("gossiper-features") ?? "").split(/[\s,]+/).filter(Boolean);
 }

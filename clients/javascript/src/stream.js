@@ -1,13 +1,14 @@
 // Reads server-sent events over as many connections as it takes.
 
 import { GossiperError, UnavailableError, mayPass } from "./errors.js";
+import { Parser } from "./events.js";
 import { EVENTS } from "./nodes.js";
 import { Miss } from "./retries.js";
 import { PATIENCE, settlesWithin } from "./search.js";
 import { statusOf, statusOfEvent } from "./status.js";
 import { isUntrusted } from "./tls.js";
 
-/** @import { Event, MessageCursor } from "./cursors.js" */
+/** @import { MessageCursor } from "./cursors.js" */
 /** @import { Answer, Nodes } from "./nodes.js" */
 
 // From this `idleTimeout` on, the nodes' own heartbeat of 15 seconds is frequent enough.
@@ -16,14 +17,11 @@ const PATIENT = 35_000;
 const SHORTEST_STAY = 500;
 
 export class Connection {
-  #decoder = new TextDecoder();
-  #rest = "";
-  /** The last block, if it is a comment. That is how a node says why it ends a stream. */
-  #comment = "";
+  #parser = new Parser();
   #heardAt = performance.now();
   openedAt = performance.now();
 
-  /** @param {string} url @param {import("./bodies.js").BodyReader} body */
+  /** @param {string} url @param {import("./nodes.js").EventBody} body */
   constructor(url, body) {
     this.url = url;
     this.body = body;
@@ -35,30 +33,15 @@ export class Connection {
   }
 
   async read() {
-    const { done, value } = await this.body.read();
+    const chunk = await this.body.read();
     this.#heardAt = performance.now();
-    if (done) throw new UnavailableError(this.#comment || "the stream has ended");
-    const blocks = (this.#rest + this.#decoder.decode(value, { stream: true })).split("\n\n");
-    this.#rest = blocks.pop() ?? "";
-    for (const block of blocks) this.#comment = block.startsWith(": ") ? block.slice(2) : "";
-    return blocks.flatMap(parse);
+    if (!chunk) throw new UnavailableError(this.#parser.comment || "the stream has ended");
+    return this.#parser.feed(chunk);
   }
 
   close() {
-    // This only fails if the connection is already broken.
-    this.body.cancel().catch(() => {});
+    this.body.cancel();
   }
-}
-
-/**
- * Parses an event as a node writes it: with at most one line of data. Only `status` needs no id.
- * @param {string} block @returns {Event[]}
- */
-function parse(block) {
-  const fields = block.split("\n").map((line) => line.split(/: (.*)/s));
-  const { id = "", event, data } = Object.fromEntries(fields);
-  const kind = event ?? (data ? "message" : "position");
-  return id || kind === "status" ? [{ id, kind, data: data && JSON.parse(data) }] : [];
 }
 
 /** Counts the failures of a stream since it last worked, and decides which ones end it. */
@@ -248,11 +231,15 @@ export class Stream {
 
   /** @param {string} url @param {AbortSignal} signal */
   async #connect(url, signal) {
-    const request = { path: "/v1/events", query: this.#cursor.begin(), expects: EVENTS, signal };
     const { idleTimeout } = this.#nodes;
     const heartbeat = `${Math.max(Math.floor(idleTimeout / 3000), 1)}s`;
-    const optional = { ...(idleTimeout < PATIENT && { heartbeat }), status: "true" };
-    const outcome = await this.#nodes.open(url, { ...request, optional });
+    const query = {
+      ...this.#cursor.begin(),
+      ...(idleTimeout < PATIENT && { heartbeat }),
+      status: "true",
+    };
+    const request = { path: "/v1/events", query, expects: EVENTS, signal };
+    const outcome = await this.#nodes.open(url, request);
     const { body, headers } = this.#outage.unwrap(outcome);
     this.#observe(statusOf(headers));
     return new Connection(url, body);

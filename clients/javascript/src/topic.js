@@ -1,6 +1,5 @@
 // The messages and keys under one name. types.d.ts documents them.
 
-import { writeAll } from "./batches.js";
 import { Cache } from "./cache.js";
 import {
   concat,
@@ -13,13 +12,12 @@ import {
   revisionOf,
   segment,
 } from "./encoding.js";
-import { ReachError, RefusedError } from "./errors.js";
+import { ReachError } from "./errors.js";
 import { exportOf, parse } from "./export.js";
 import { Hold } from "./hold.js";
 import { importItems } from "./import.js";
 import { Listing } from "./listing.js";
 import { BYTES } from "./nodes.js";
-import { NOT_IMPLEMENTED } from "./retries.js";
 import { View } from "./view.js";
 import { randomKey, sendOnce, withCondition } from "./writes.js";
 
@@ -116,22 +114,8 @@ export class Topic {
     const { signal } = this.#options.check("removePrefix", rest);
     if (!prefixOf(prefix)) throw new TypeError("the prefix is empty, which would remove all keys");
     const request = { method: "DELETE", path: `${this.#path}/keys`, query: { prefix }, signal };
-    try {
-      const { body } = await this.#nodes.request({
-        ...request,
-        workMax: REMOVAL_TIME_MAX,
-        needs: "prefix",
-        field: "removed",
-      });
-      return body.removed;
-    } catch (error) {
-      if (!(error instanceof RefusedError) || error.status !== NOT_IMPLEMENTED) throw error;
-    }
-    const { entries } = await this.#listing.read(prefixOf(prefix), signal);
-    const removals = entries.map(({ key }) => ({ key }));
-    const rerun = "another run also removes the keys that were set meanwhile";
-    await writeAll(this.#nodes, this.#path, removals, rerun, signal);
-    return entries.length;
+    const removal = { ...request, workMax: REMOVAL_TIME_MAX, field: "removed" };
+    return (await this.#nodes.request(removal)).body.removed;
   }
 
   /** @type {api.Topic["entry"]} */
@@ -234,7 +218,7 @@ export class Topic {
     for (let after; ;) {
       const query = { limit, after };
       /** @type {{ body: any }} */
-      const { body } = await this.#nodes.request({ ...request, query, needs: "history" });
+      const { body } = await this.#nodes.request({ ...request, query });
       for (const data of body.changes) yield revisionOf(data);
       if (!body.more) return;
       after = body.next;
@@ -261,7 +245,7 @@ export class Topic {
     return this.#write(withCondition({ ...request, retry }, ifMatch, ifAbsent), options);
   }
 
-  /** @param {Request} request @param {BodyInit} body @param {api.PublishOptions} options */
+  /** @param {Request} request @param {Uint8Array<ArrayBuffer>} body @param {api.PublishOptions} options */
   #publish(request, body, options) {
     return this.#write({ ...request, method: "POST", body }, options);
   }

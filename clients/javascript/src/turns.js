@@ -1,4 +1,4 @@
-// `fetch` opens a connection for each concurrent request, so the client limits their number.
+// Each concurrent request takes a connection, so the client limits their number.
 
 import { onAbort } from "./signals.js";
 

@@ -3,6 +3,8 @@
 import { concat } from "./encoding.js";
 import { TIMER_MAX, onAbort } from "./signals.js";
 
+/** @import { Reply } from "./transport.js" */
+
 // The limits are those of the command.
 // A request gets the timeout once more for each part of this size.
 const BYTES_PER_TIMEOUT = 32 << 10;
@@ -29,10 +31,10 @@ export class Vigil {
   #heardAt = performance.now();
   #grace = 0;
 
-  /** @param {number} timeout @param {any} body @param {number} partsMax @param {number} workMax */
-  constructor(timeout, body, partsMax, workMax) {
+  /** @param {number} timeout @param {number} size @param {number} partsMax @param {number} workMax */
+  constructor(timeout, size, partsMax, workMax) {
     this.#timeout = timeout;
-    const parts = Math.floor(sizeOf(body) / BYTES_PER_TIMEOUT);
+    const parts = Math.floor(size / BYTES_PER_TIMEOUT);
     this.#parts = Math.min(parts, partsMax);
     this.#isCapped = this.#parts < parts;
     this.#extension = (this.#parts && this.#parts * timeout) + workMax;
@@ -46,7 +48,7 @@ export class Vigil {
 
   /**
    * Waits for the headers of the answer, and probes the node meanwhile.
-   * @param {Promise<Response>} answer @param {Probe} node @param {Probe[]} others
+   * @param {Promise<Reply>} answer @param {Probe} node @param {Probe[]} others
    */
   async wait(answer, node, others) {
     const stop = new AbortController();
@@ -60,16 +62,12 @@ export class Vigil {
 
   /**
    * Reads the body of the answer. That can take any time, as long as it makes progress.
-   * @param {Response} response @param {import("./bodies.js").BodyReader | undefined} reader
+   * @param {Reply} response
    */
-  async read(response, reader) {
+  async read(response) {
     this.#hear();
-    if (!reader) return new Uint8Array(await response.arrayBuffer());
     const chunks = [];
-    for (let next = await reader.read(); !next.done; next = await reader.read()) {
-      this.#hear();
-      chunks.push(next.value);
-    }
+    for (let chunk; (chunk = await response.read()); this.#hear()) chunks.push(chunk);
     return concat(chunks);
   }
 
@@ -96,12 +94,6 @@ export class Vigil {
     }
     this.needsMoreTime = this.#isCapped && !signal.aborted;
   }
-}
-
-/** Text only needs to be encoded if it may fill a part. @param {any} body @returns {number} */
-function sizeOf(body) {
-  if (typeof body !== "string") return body?.byteLength ?? 0;
-  return body.length * 3 < BYTES_PER_TIMEOUT ? 0 : new TextEncoder().encode(body).length;
 }
 
 /**

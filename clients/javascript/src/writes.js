@@ -24,9 +24,9 @@ export async function sendOnce(nodes, request, idempotencyKey) {
 export function withCondition(request, ifMatch, ifAbsent) {
   const headers = conditionOf(ifMatch, ifAbsent);
   if (!headers) return request;
-  // Behind a load balancer, this makes a node refuse the write if it would ignore the header.
+  // A node that is so old that it would ignore the header refuses this parameter.
   const query = { ...request.query, conditional: "true" };
-  return { ...request, headers, query, needs: "conditions" };
+  return { ...request, headers, query };
 }
 
 /**
@@ -42,5 +42,5 @@ function conditionOf(ifMatch, ifAbsent) {
 
 /** Pages without HTTPS lack `crypto.randomUUID`. */
 export function randomKey() {
-  return btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(18))));
+  return crypto.getRandomValues(new Uint8Array(18)).toBase64();
 }

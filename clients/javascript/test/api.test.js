@@ -40,11 +40,11 @@ test("patterns select topics", async (cluster) => {
 });
 
 test("a write waits for zones", async (cluster) => {
-  const first = await cluster.newestNode("--zone", "eu");
+  const first = await cluster.node("--zone", "eu");
   const gossiper = cluster.client(first);
   const topic = gossiper.topic("t");
   await assert.rejects(topic.publish("x", { zones: 2, reachTimeout: 10 }), { name: "ReachError" });
-  await cluster.newestNode("--zone", "us", "--join", first.address);
+  await cluster.node("--zone", "us", "--join", first.address);
   const { reached, zones } = await topic.set("k", "v", { zones: 2, reachTimeout: 60_000 });
   assert.deepEqual([reached, zones], [true, ["eu", "us"]]);
   assert.deepEqual((await gossiper.members()).map((it) => it.zone).sort(), ["eu", "us"]);
@@ -94,6 +94,20 @@ test("closing confirms the message in progress once it is handled", async (clust
     for await (const _ of read(stop.signal)) stop.abort();
   }, /abort/);
   assert.deepEqual(await take(read(), 1), ["2"]);
+});
+
+test("a node that is too old is named, and no write passes for done", async (cluster) => {
+  const json = { "content-type": "application/json" };
+  const oldest = await cluster.serve(({ url }, response) => {
+    response.removeHeader("gossiper-features");
+    if (!url.includes("conditional=true")) response.writeHead(200, json).end('{"id":"1-1-1"}');
+    else response.writeHead(400, json).end('{"error":"unknown field `conditional`"}');
+  });
+  const topic = cluster.client(oldest).topic("t");
+  await assert.rejects(topic.set("k", "v"), /0\.13\.0 or later.*may still take effect/);
+  await assert.rejects(topic.set("k", "v", { ifAbsent: true }), /older than 0\.13\.0: upgrade/);
+  const old = await cluster.serve((_, it) => it.writeHead(405, json).end('{"error":"no"}'));
+  await assert.rejects(cluster.client(old).topic("t").removePrefix("a"), /upgrade it/);
 });
 
 test("another service's answer is no success", async (cluster) => {

@@ -60,7 +60,7 @@ function topicAt(cluster, servers, options) {
 }
 
 test("what fits one batch stays one batch", async (cluster) => {
-  const server = await proxy(cluster, await cluster.newestNode());
+  const server = await proxy(cluster, await cluster.node());
   const { topic, count } = topicAt(cluster, server);
   const sizes = () => server.writes.splice(0).map(([, lines]) => lines);
   await topic.importKeys(fileOf(fromKeys(numbered(10_000))));
@@ -84,7 +84,7 @@ const OBSTACLES = {
 
 for (const [obstacle, decide] of Object.entries(OBSTACLES)) {
   test(`behind ${obstacle}, each change is written once, and values first`, async (cluster) => {
-    const node = await cluster.newestNode();
+    const node = await cluster.node();
     const direct = cluster.client(node).topic("t");
     const keys = [".", "..", ...ODD_KEYS, ...numbered(40)];
     const stale = numbered(5).map((key) => `stale-${key}`);
@@ -116,7 +116,7 @@ test("an import passes the default size limit of nginx", async (cluster) => {
 });
 
 test("an import copies and prunes keys that no URL can name", async (cluster) => {
-  const node = await cluster.newestNode();
+  const node = await cluster.node();
   const [source, target] = ["source", "target"].map((it) => cluster.client(node).topic(it));
   const values = fromKeys([".."], Buffer.alloc(20_000, "\0\xff\x01", "latin1"));
   await source.importKeys(fileOf(values));
@@ -126,7 +126,7 @@ test("an import copies and prunes keys that no URL can name", async (cluster) =>
 });
 
 test("an error or an abort says how far the import has come", async (cluster) => {
-  const node = await cluster.newestNode();
+  const node = await cluster.node();
   const [direct, values, stop] = [
     cluster.client(node).topic("t"),
     fromKeys("abcdefghijkl"),
@@ -154,7 +154,7 @@ test("an error or an abort says how far the import has come", async (cluster) =>
 });
 
 test("an import loses nothing if one of three nodes is killed", async (cluster) => {
-  const [nodes, servers] = [await cluster.newestNodes(3), []];
+  const [nodes, servers] = [await cluster.nodes(3), []];
   let [turn, killed] = [0, undefined];
   for (const node of nodes) {
     const decide = async (_method, body) => {

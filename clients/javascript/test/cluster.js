@@ -16,8 +16,6 @@ import { Gossiper } from "gossiper";
 
 export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
 const GOSSIPERD = process.env.GOSSIPERD ?? `${PACKAGE}../../target/debug/gossiperd`;
-// The run against the oldest daemon uses this one to test what that lacks.
-const NEWEST = process.env.GOSSIPERD_NEWEST ?? GOSSIPERD;
 const env = { ...process.env, PATH: `${process.env.PATH}:/usr/sbin`, RUST_LOG: "error" };
 // The system doesn't hand out these ports, so they stay free while a node restarts.
 let nextPort = Number(process.env.FIRST_PORT ?? 16_000) + randomInt(3500);
@@ -116,21 +114,13 @@ class Cluster {
   }
 
   /** Without `--join`, the node is cut off from all others. */
-  node(...flags) {
-    return this.#node(GOSSIPERD, flags);
-  }
-
-  newestNode(...flags) {
-    return this.#node(NEWEST, flags);
-  }
-
-  async #node(program, flags) {
+  async node(...flags) {
     const address = await freeAddress();
     const name = `n${address.split(":")[1]}`;
     flags.push("--name", name, "--listen", address, "--http", address);
     if (!flags.includes("--secret-file")) flags.push("--secret-file", `${this.folder}/secret`);
     if (!flags.includes("--in-memory")) flags.push("--data", `${this.folder}/${name}`);
-    return this.#start(address, program, ["serve", ...flags]);
+    return this.#start(address, GOSSIPERD, ["serve", ...flags]);
   }
 
   makeCertificates() {
@@ -140,7 +130,7 @@ class Cluster {
 
   tlsNode() {
     this.makeCertificates();
-    return this.newestNode(
+    return this.node(
       "--tls-cert",
       `${this.folder}/node.pem`,
       "--tls-key",
@@ -148,19 +138,11 @@ class Cluster {
     );
   }
 
-  nodes(count, ...flags) {
-    return this.#nodes(GOSSIPERD, count, flags);
-  }
-
-  newestNodes(count) {
-    return this.#nodes(NEWEST, count, []);
-  }
-
-  async #nodes(program, count, flags) {
+  async nodes(count, ...flags) {
     const nodes = [];
     while (nodes.length < count) {
       const joins = nodes.map((node) => `--join=${node.address}`);
-      nodes.push(await this.#node(program, [...flags, ...joins]));
+      nodes.push(await this.node(...flags, ...joins));
     }
     for (const client of nodes.map((node) => this.client(node, { token: "abc" }))) {
       const connected = async () => (await client.members()).filter((it) => it.connected);
@@ -177,8 +159,11 @@ class Cluster {
     return this.#start(address, "nginx", ["-p", this.folder, "-c", path, "-e", "error.log"]);
   }
 
+  /** Its answers have the header by which the client recognizes a node, unless `answer` removes it. */
   async serve(answer) {
-    const server = createServer(answer).listen(0, "127.0.0.1");
+    const server = createServer((incoming, response) =>
+      answer(incoming, response.setHeader("gossiper-features", "status")),
+    ).listen(0, "127.0.0.1");
     await once(server, "listening");
     this.cleanups.push(() => {
       server.close();

@@ -15,7 +15,7 @@ const hasStatus = (node, state) =>
 
 test("requests and subscriptions leave an isolated node, and stay away", async (cluster) => {
   // The healthy node never hears of the other two.
-  const [[node, peer], [healthy]] = [await cluster.newestNodes(2), await cluster.newestNodes(2)];
+  const [[node, peer], [healthy]] = [await cluster.nodes(2), await cluster.nodes(2)];
   for (const it of [node, healthy]) await hasStatus(it, "caught_up");
   const [here, there] = [node, healthy].map((it) => cluster.client(it).topic("t"));
   const fresh = () => cluster.client([node, peer, healthy]).topic("t");
@@ -42,8 +42,8 @@ test("requests and subscriptions leave an isolated node, and stay away", async (
 });
 
 test("a lone node serves beside a hung one and an empty one", async (cluster) => {
-  const [node, peer] = await cluster.newestNodes(2);
-  const others = [await cluster.serve(() => {}), await cluster.newestNode()];
+  const [node, peer] = await cluster.nodes(2);
+  const others = [await cluster.serve(() => {}), await cluster.node()];
   await peer.kill();
   await hasStatus(node, "isolated");
   const topic = cluster.client([node, ...others], { timeout: 1e9 }).topic("t");
@@ -149,9 +149,9 @@ test("a first write never goes to a frozen node", async (cluster) => {
 });
 
 test("behind a load balancer, a subscription leaves an isolated node", async (cluster) => {
-  const [[healthy], secret] = [await cluster.newestNodes(2), `${cluster.folder}/own-secret`];
+  const [[healthy], secret] = [await cluster.nodes(2), `${cluster.folder}/own-secret`];
   copyFileSync(`${cluster.folder}/secret`, secret);
-  const node = await cluster.newestNode("--join", healthy.address, "--secret-file", secret);
+  const node = await cluster.node("--join", healthy.address, "--secret-file", secret);
   const [here, there] = [node, healthy].map((it) => cluster.client(it).topic("t"));
   await hasStatus(node, "caught_up");
   const [targets, warnings] = [[node], []];
@@ -183,7 +183,7 @@ test("behind a load balancer, a subscription leaves an isolated node", async (cl
 });
 
 test("subscriptions wait for a late token file", async (cluster) => {
-  const node = await cluster.newestNode("--token-file", cluster.write("tokens", "old"));
+  const node = await cluster.node("--token-file", cluster.write("tokens", "old"));
   const [tokenFile, warnings] = [cluster.write("token", "old"), []];
   const topic = cluster
     .client(node, { tokenFile, onWarning: (it) => warnings.push(it) })
@@ -206,19 +206,15 @@ test("subscriptions wait for a late token file", async (cluster) => {
   assert.deepEqual((await items).flat(), ["later", "later", "later"]);
 });
 
-test("a closed hold names its TTL, unless the node refuses that", async (cluster) => {
-  const node = await cluster.newestNode();
-  for (const name of ["lifetime", "unknown"]) {
-    const removals = [];
-    const proxy = await cluster.serve(async ({ method, url }, response) => {
-      if (method === "DELETE") removals.push(url.includes("lifetime="));
-      const path = method === "DELETE" ? url.replace("lifetime", name) : url;
-      const answer = await fetch(node.url + path, { method });
-      response.writeHead(answer.status, { "content-type": "application/json" });
-      response.end(await answer.text());
-    });
-    await (await cluster.client(proxy).topic("t").hold("k", "", { ttl: 600_000 })).close();
-    assert.equal(await cluster.client(node).topic("t").get("k"), undefined);
-    assert.deepEqual(removals, name === "lifetime" ? [true] : [true, false]);
-  }
+test("a closed hold names its TTL", async (cluster) => {
+  const [node, removals] = [await cluster.node(), []];
+  const proxy = await cluster.serve(async ({ method, url }, response) => {
+    if (method === "DELETE") removals.push(url.includes("lifetime="));
+    const answer = await fetch(node.url + url, { method });
+    response.writeHead(answer.status, { "content-type": "application/json" });
+    response.end(await answer.text());
+  });
+  await (await cluster.client(proxy).topic("t").hold("k", "", { ttl: 600_000 })).close();
+  assert.equal(await cluster.client(node).topic("t").get("k"), undefined);
+  assert.deepEqual(removals, [true]);
 });

@@ -81,9 +81,9 @@ test("a low idleTimeout asks for heartbeats to match", async (cluster) => {
   const node = await cluster.node();
   const paths = [];
   const record = ({ request }) => paths.push(request.path);
-  channels.subscribe("undici:request:create", record);
+  channels.subscribe("http.client.request.created", record);
   await cluster.client(node, { idleTimeout: 7000 }).messages("t").ready();
-  channels.unsubscribe("undici:request:create", record);
+  channels.unsubscribe("http.client.request.created", record);
   assert.match(paths[0], /heartbeat=2s/);
 });
 
@@ -208,7 +208,7 @@ test("streams ask a proxy not to compress them", async (cluster) => {
 });
 
 test("limits are reported, and not retried at another node", async (cluster) => {
-  const full = await cluster.newestNode("--in-memory", "--retain-total=500000");
+  const full = await cluster.node("--in-memory", "--retain-total=500000");
   const gossiper = cluster.client([full, await cluster.node()]);
   await assert.rejects(async () => {
     for (const key of range(10)) await gossiper.topic("t").set(`${key}`, "x".repeat(100_000));
@@ -224,7 +224,7 @@ test("a damaged key never looks absent", async (cluster) => {
   // A view that resumes wouldn't need the damaged value. The node refuses to resume with this.
   const away = mock.getter(Replica.prototype, "away", () => NaN);
   cluster.cleanups.push(() => away.mock.restore());
-  const [damaged, healthy] = [await cluster.newestNode(), await cluster.node()];
+  const [damaged, healthy] = [await cluster.node(), await cluster.node()];
   const warnings = [];
   const onWarning = (warning) => warnings.push(warning);
   const topic = cluster.client(damaged, { retryFor: 0, onWarning }).topic("t");

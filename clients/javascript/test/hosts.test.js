@@ -73,13 +73,12 @@ test("500 publishes share a few connections and one listener", async (cluster) =
     sockets.push(socket);
     connections = Math.max(connections, sockets.filter((it) => !it.destroyed).length);
   }
-  channels.subscribe("undici:client:connected", count);
+  channels.subscribe("net.client.socket", count);
   const calls = times(500, () => topic.publish("x", { signal }));
   assert.equal(getEventListeners(signal, "abort").length, 1);
   await Promise.all(calls);
-  channels.unsubscribe("undici:client:connected", count);
-  // `fetch` may open a new connection just before it frees an old one.
-  assert.ok(connections >= 1 && connections <= 3 * 32, `${connections} connections`);
+  channels.unsubscribe("net.client.socket", count);
+  assert.ok(connections >= 1 && connections <= 32, `${connections} connections`);
   assert.equal(getEventListeners(signal, "abort").length, 0);
   assert.equal((await take(topic.history())).length, 500);
 });

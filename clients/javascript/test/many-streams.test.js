@@ -1,6 +1,7 @@
 // Many streams of one client.
 
 import assert from "node:assert/strict";
+import channels from "node:diagnostics_channel";
 import { EVENTS, Nodes } from "../src/nodes.js";
 import { test, waitUntil } from "./cluster.js";
 
@@ -8,13 +9,13 @@ const many = (make) => Array.from({ length: 100 }, make);
 
 /** Counts the requests by path. */
 function countRequests(cluster) {
-  const [{ fetch }, counts] = [globalThis, {}];
-  cluster.cleanups.push(() => (globalThis.fetch = fetch));
-  globalThis.fetch = (url, request) => {
-    const { pathname } = new URL(url);
-    counts[pathname] = (counts[pathname] ?? 0) + 1;
-    return fetch(url, request);
+  const counts = {};
+  const count = ({ request }) => {
+    const [path] = request.path.split("?");
+    counts[path] = (counts[path] ?? 0) + 1;
   };
+  channels.subscribe("http.client.request.created", count);
+  cluster.cleanups.push(() => channels.unsubscribe("http.client.request.created", count));
   return counts;
 }
 

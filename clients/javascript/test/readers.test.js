@@ -70,9 +70,9 @@ test("concurrent acknowledgements share a request", async (cluster) => {
   const batch = await next(messages, 100);
   let requests = 0;
   const count = () => requests++;
-  channels.subscribe("undici:request:create", count);
+  channels.subscribe("http.client.request.created", count);
   await Promise.all(batch.map((message) => messages.confirm(message)));
-  channels.unsubscribe("undici:request:create", count);
+  channels.unsubscribe("http.client.request.created", count);
   assert.equal(requests, 1);
   assert.equal(await resumesAt(), "100");
 });
@@ -131,7 +131,7 @@ test("with autoConfirm, asking for a message acknowledges the previous one", asy
 test("messages beyond the limit are not skipped", async () => {
   const [stored, warnings] = [[], []];
   const nodes = {
-    request: async ({ body }) => stored.push(Number(JSON.parse(body).position)),
+    request: async ({ body }) => stored.push(Number(JSON.parse(Buffer.from(body)).position)),
     warn: (warning) => warnings.push(warning),
   };
   const cursor = { progress: { count: 0 } };

@@ -19,7 +19,7 @@ function write(name, code) {
 }
 
 test("the examples in the README run", async (cluster) => {
-  const nodes = await cluster.newestNodes(2);
+  const nodes = await cluster.nodes(2);
   for (const example of EXAMPLES) {
     const code = example.replace(/http:\/\/127.0.0.1:808(\d)/g, (_, number) => nodes[number].url);
     const running = run(process.execPath, write("example.js", code));

@@ -7,7 +7,7 @@ import { GossiperError } from "../src/errors.js";
 import { Miss, nextStep } from "../src/retries.js";
 
 function missOf(attempt, index) {
-  const [url, cause, ...marks] = attempt.replace("too_old", "tooOld").split(/[:+]/);
+  const [url, cause, ...marks] = attempt.split(/[:+]/);
   const miss = new Miss(url, cause, new GossiperError(`${index + 1}`));
   miss.mayHaveApplied = marks.includes("applied");
   miss.needsMoreTime = marks.includes("slow");
@@ -20,6 +20,6 @@ test("the next step follows from the misses", () => {
     const [kind, time, attempts, expected] = row.split(/  +/);
     const policy = { urlCount: 2, mayRetry: kind !== "one", mayRepeat: kind !== "unsafe" };
     const { action, error } = nextStep(policy, attempts.split(" ").map(missOf), time === "late");
-    assert.equal(error ? `${action} ${error.status ?? error.message}` : action, expected, row);
+    assert.equal(error ? `${action} ${error.message}` : action, expected, row);
   }
 });

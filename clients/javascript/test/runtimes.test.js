@@ -4,7 +4,9 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { createServer, request } from "node:http";
 import { createSecureServer } from "node:http2";
+import { connect } from "node:net";
 import { promisify } from "node:util";
 import { PACKAGE, test } from "./cluster.js";
 
@@ -15,14 +17,21 @@ async function run(program, variables) {
   return (await promisify(execFile)(process.execPath, words, options)).stdout.trim();
 }
 
-test("a write names no cache mode that Cloudflare Workers refuse", async (cluster) => {
+/** Replaces a global for the length of a test. */
+function replaceGlobal(cluster, name, value) {
+  const before = Object.getOwnPropertyDescriptor(globalThis, name);
+  cluster.cleanups.push(() => Object.defineProperty(globalThis, name, before));
+  Object.defineProperty(globalThis, name, { value, configurable: true });
+}
+
+test("Cloudflare Workers use fetch, and a write names no cache mode", async (cluster) => {
+  replaceGlobal(cluster, "navigator", { userAgent: "Cloudflare-Workers" });
   const topic = cluster.client(await cluster.node()).topic("t");
   const [{ fetch }, modes] = [globalThis, new Set()];
-  cluster.cleanups.push(() => (globalThis.fetch = fetch));
-  globalThis.fetch = (url, request) => {
+  replaceGlobal(cluster, "fetch", (url, request) => {
     modes.add(`${request.method} ${request.cache}`);
     return fetch(url, request);
-  };
+  });
   await topic.set("k", "v");
   await topic.get("k");
   assert.deepEqual([...modes], ["PUT undefined", "GET no-store"]);
@@ -43,7 +52,7 @@ test("requests use HTTP/1.1 although the server offers HTTP/2", async (cluster) 
   cluster.makeCertificates();
   const [key, cert] = ["key", "pem"].map((it) => readFileSync(`${cluster.folder}/node.${it}`));
   const server = createSecureServer({ key, cert, allowHTTP1: true }, (request, response) => {
-    response.writeHead(200, { "content-type": "application/json" });
+    response.writeHead(200, { "content-type": "application/json", "gossiper-features": "status" });
     response.end(JSON.stringify({ members: [{ name: request.httpVersion }] }));
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -56,86 +65,90 @@ test("requests use HTTP/1.1 although the server offers HTTP/2", async (cluster) 
 });
 
 test("Next.js gets its own signal for a dynamic page back", async (cluster) => {
+  process.env.NEXT_RUNTIME = "nodejs";
+  cluster.cleanups.push(() => delete process.env.NEXT_RUNTIME);
   const topic = cluster.client(await cluster.node(), { retryFor: 0 }).topic("t");
   const signal = Object.assign(new Error("dynamic"), { digest: "DYNAMIC_SERVER_USAGE" });
-  const { fetch } = globalThis;
-  cluster.cleanups.push(() => (globalThis.fetch = fetch));
-  globalThis.fetch = () => Promise.reject(signal);
+  replaceGlobal(cluster, "fetch", () => Promise.reject(signal));
   await assert.rejects(topic.get("k"), (error) => error === signal);
 });
 
-// Some versions of undici's MockAgent miss a request with `allowH2: false`, and really send it.
-test("only a mock gets a request's options unchanged", async () => {
-  const program = `
-    const { fetchWithHttp1 } = await import("./src/http1.js");
-    Object.defineProperty(process.versions, "undici", { value: "8.0.3" });
-    new Response();
-    globalThis.fetch = (url, { dispatcher }) => dispatcher.dispatch({}, { onRequestStart() {} });
-    for (const isMockActive of [true, false, undefined]) {
-      const dispatch = (options) => console.log(options.allowH2);
-      globalThis[Symbol.for("undici.globalDispatcher.2")] = { isMockActive, dispatch };
-      fetchWithHttp1("https://127.0.0.1", {});
-    }`;
-  assert.equal(await run(program, { NO_COLOR: "1" }), "undefined\nfalse\nfalse");
+test("a fetch without streams serves requests, as in React Native", async (cluster) => {
+  const { fetch } = globalThis;
+  replaceGlobal(cluster, "navigator", { product: "ReactNative" });
+  replaceGlobal(cluster, "fetch", async (url, request) =>
+    Object.defineProperty(await fetch(url, request), "body", { value: undefined }),
+  );
+  const topic = cluster.client(await cluster.node()).topic("t");
+  await topic.set("k", "€");
+  assert.deepEqual([await topic.get("k"), await topic.get("other")], ["€", undefined]);
 });
 
-test("another module's undici 8 doesn't displace the agent of a wrapper", async () => {
-  const program = `
-    const { fetchWithHttp1 } = await import("./src/http1.js");
-    Object.defineProperty(process.versions, "undici", { value: "7.16.0" });
-    new Response();
-    globalThis[Symbol.for("undici.globalDispatcher.2")] = { dispatch() {} };
-    globalThis.fetch = (url, request) => ({ dispatcher: "agent", ...request });
-    console.log(fetchWithHttp1("https://127.0.0.1", {}).dispatcher);`;
-  assert.equal(await run(program), "agent");
+/** A program that writes a key, and prints it from a view. It only ends if all streams are closed. */
+const roundTrip = (url, setUp = "") => `
+  import { Gossiper } from "gossiper";
+  const gossiper = new Gossiper("${url}", { retryFor: 0, timeout: 60_000 });
+  ${setUp}
+  await gossiper.topic("t").set("k", "€");
+  console.log((await gossiper.topic("t").view()).get("k"));
+  await gossiper.close();`;
+
+test("the global agent applies, even if it is set after the client", async (cluster) => {
+  const setUp = `
+    import { readFileSync } from "node:fs";
+    import https from "node:https";
+    https.globalAgent = new https.Agent({ keepAlive: true, ca: readFileSync(process.env.CA) });`;
+  const program = roundTrip((await cluster.tlsNode()).url, setUp);
+  assert.equal(await run(program, { CA: `${cluster.folder}/ca.pem` }), "€");
 });
 
-const WAYS_TO_SET_AN_AGENT = {
-  "the global dispatcher": "undici.setGlobalDispatcher(agent); globalThis.fetch = undici.fetch",
-  "a wrapper": "globalThis.fetch = (url, it) => undici.fetch(url, { ...it, dispatcher: agent })",
-};
-for (const [way, setAgent] of Object.entries(WAYS_TO_SET_AN_AGENT)) {
-  test(`an older undici gets a private CA from ${way}`, async (cluster) => {
-    const node = await cluster.tlsNode();
-    const program = `
-      import { readFileSync } from "node:fs";
-      import { Gossiper } from "gossiper";
-      import undici from "undici";
-      const agent = new undici.Agent({ connect: { ca: readFileSync(process.env.CA) } });
-      ${setAgent};
-      const gossiper = new Gossiper("${node.url}", { retryFor: 0, timeout: 60_000 });
-      await gossiper.topic("t").set("k", "v");
-      console.log((await gossiper.topic("t").view()).get("k"));
-      await gossiper.close();`;
-    assert.equal(await run(program, { CA: `${cluster.folder}/ca.pem` }), "v");
+for (const scheme of ["http", "https"]) {
+  test(`NODE_USE_ENV_PROXY sends ${scheme} through the proxy`, async (cluster) => {
+    const [node, targets] = [await (scheme === "http" ? cluster.node() : cluster.tlsNode()), []];
+    const proxy = createServer((incoming, response) => {
+      const { url, method, headers } = incoming;
+      targets.push(new URL(url).host);
+      const forward = (it) => it.pipe(response.writeHead(it.statusCode, it.headers));
+      incoming.pipe(request(url, { method, headers }, forward).on("error", () => {}));
+    });
+    proxy.on("connect", ({ url }, client) => {
+      targets.push(url);
+      const tunnel = connect(url.split(":")[1], "127.0.0.1");
+      const close = () => [client, tunnel].forEach((it) => it.destroy());
+      client.write("HTTP/1.1 200 OK\r\n\r\n");
+      client.on("error", close).pipe(tunnel.on("error", close)).pipe(client);
+    });
+    await once(proxy.listen(0, "127.0.0.1"), "listening");
+    cluster.cleanups.push(() => proxy.close().closeAllConnections());
+    const variables = {
+      NODE_USE_ENV_PROXY: "1",
+      [`${scheme}_proxy`]: `http://127.0.0.1:${proxy.address().port}`,
+      no_proxy: "other.invalid",
+      NODE_EXTRA_CA_CERTS: scheme === "https" ? `${cluster.folder}/ca.pem` : undefined,
+    };
+    assert.equal(await run(roundTrip(node.url), variables), "€");
+    assert.deepEqual(new Set(targets), new Set([node.address]));
   });
 }
 
-for (const name of ["undici", "node-fetch"]) {
-  test(`the client works with the fetch of ${name}`, async (cluster) => {
-    const node = await cluster.tlsNode();
-    // The program only ends if the client has closed its streams.
+const MOCKS = {
+  msw: `
+    import { HttpResponse, http } from "msw";
+    import { setupServer } from "msw/node";
+    setupServer(http.get(url + path, () => new HttpResponse("off", { headers }))).listen();`,
+  nock: `
+    import nock from "nock";
+    nock(url).get(path).reply(200, "off", headers);`,
+};
+for (const [name, setUp] of Object.entries(MOCKS)) {
+  test(`${name} intercepts requests`, async (cluster) => {
     const program = `
-      import assert from "node:assert/strict";
       import { Gossiper } from "gossiper";
-      new Response();
-      if (!(parseInt(process.versions.undici) >= 8)) {
-        // Like the dispatcher of Node 26, this one refuses the handlers of older versions.
-        Object.defineProperty(process.versions, "undici", { value: "8.0.3" });
-        const dispatch = () => assert.fail("invalid onRequestStart method");
-        globalThis[Symbol.for("undici.globalDispatcher.2")] = { dispatch };
-      }
-      const { default: other } = await import("${name}");
-      globalThis.fetch = other.fetch ?? other;
-      const gossiper = new Gossiper("${node.url}", { retryFor: 0, timeout: 60_000 });
-      const topic = gossiper.topic("t");
-      await topic.set("k", new TextEncoder().encode("€"));
-      const [view, messages] = [await topic.view(), topic.messages({ reader: "r", autoConfirm: true })];
-      const { value } = await messages.next();
-      await messages.confirm();
-      console.log(await topic.get("k"), view.get("k"), value.text, typeof (await topic.get("no")));
-      await gossiper.close();`;
-    const output = await run(program, { NODE_EXTRA_CA_CERTS: `${cluster.folder}/ca.pem` });
-    assert.equal(output, "€ € € undefined");
+      const [url, path] = ["${(await cluster.node()).url}", "/v1/topics/flags/keys/checkout"];
+      const headers = { "content-type": "application/octet-stream", "gossiper-features": "status" };
+      const gossiper = new Gossiper(url, { retryFor: 0, timeout: 60_000 });
+      ${setUp}
+      console.log(await gossiper.topic("flags").get("checkout"));`;
+    assert.equal(await run(program), "off");
   });
 }

@@ -13,7 +13,7 @@ function listen(cluster) {
 }
 
 test("a view fails over with only what it has missed", async (cluster) => {
-  const [first, second] = await cluster.newestNodes(2);
+  const [first, second] = await cluster.nodes(2);
   const topic = cluster.client(second).topic("t");
   for (const key of "abc") await topic.set(key, "1");
   await topic.remove("c", { reach: 2, reachTimeout: 60_000 });
@@ -26,7 +26,7 @@ test("a view fails over with only what it has missed", async (cluster) => {
 });
 
 test("a view without renewals gets only changes", async (cluster) => {
-  const topic = cluster.client(await cluster.newestNode()).topic("t");
+  const topic = cluster.client(await cluster.node()).topic("t");
   await topic.set("k", "same", { ttl: 600_000 });
   const view = await topic.view({ renewals: false });
   const heard = listen(cluster);
@@ -39,7 +39,7 @@ test("a view follows a rotation of its token and its CA", async (cluster) => {
   const [{ folder }, tokenFile] = [cluster, cluster.write("token", "old\n")];
   cluster.makeCertificates();
   const tls = ["--tls-cert", `${folder}/node.pem`, "--tls-key", `${folder}/node.key`];
-  const node = await cluster.newestNode(...tls, "--token-file", tokenFile);
+  const node = await cluster.node(...tls, "--token-file", tokenFile);
   const topic = cluster.client(node, { tokenFile, caFile: `${folder}/ca.pem` }).topic("t");
   const view = await topic.view();
   await node.kill();

@@ -1,6 +1,7 @@
 // Views, their cache files, and holds. tests/switch tests them under more faults.
 
 import assert from "node:assert/strict";
+import channels from "node:diagnostics_channel";
 import { once } from "node:events";
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -78,7 +79,7 @@ test("without a node, a view keeps its values until their TTL ends", async (clus
 });
 
 test("a key with a TTL vanishes if a caught-up node lacks it", async (cluster) => {
-  const node = await cluster.newestNode();
+  const node = await cluster.node();
   const topic = cluster.client(node).topic("t");
   await topic.set("k", "1", { ttl: 4_000_000 });
   const next = changesOf(await topic.view());
@@ -89,7 +90,7 @@ test("a key with a TTL vanishes if a caught-up node lacks it", async (cluster) =
 });
 
 test("a key stays if only its renewal has missed the node", async (cluster) => {
-  const nodes = [await cluster.newestNode(), await cluster.newestNode()];
+  const nodes = [await cluster.node(), await cluster.node()];
   const [first, second] = nodes.map((node) => cluster.client(node).topic("t"));
   // A node that has started empty would let the stream wait for members of an earlier run.
   await second.set("k", "0", { ttl: 1 });
@@ -105,7 +106,7 @@ test("a key stays if only its renewal has missed the node", async (cluster) => {
 });
 
 test("a view outlasts the revocation of its token", async (cluster) => {
-  const node = await cluster.newestNode("--token-file", cluster.write("tokens", "abc"));
+  const node = await cluster.node("--token-file", cluster.write("tokens", "abc"));
   await assert.rejects(cluster.client(node).topic("t").view(), { status: 401 });
   let refusals = 0;
   const onWarning = (warning) => (refusals += warning.includes("HTTP 401"));
@@ -204,7 +205,7 @@ test("latest says when the first values are complete", async (cluster) => {
 });
 
 test("latest isn't current while changes may be waiting", async (cluster) => {
-  const node = await cluster.newestNode();
+  const node = await cluster.node();
   const changes = cluster.client(node).latest("t");
   await changes.initial();
   await node.kill();
@@ -249,16 +250,13 @@ test("a hold warns of a TTL that looks like seconds", async (cluster) => {
 });
 
 test("a hold that is aborted while it opens removes its key", async (cluster) => {
-  const node = await cluster.newestNode();
-  const [gossiper, { fetch }] = [cluster.client(node), globalThis];
+  const node = await cluster.node();
+  const gossiper = cluster.client(node);
   const topic = gossiper.topic("t");
   let visitor;
-  cluster.cleanups.push(() => (globalThis.fetch = fetch));
-  globalThis.fetch = async (url, request) => {
-    const response = await fetch(url, request);
-    visitor?.abort();
-    return response;
-  };
+  const abort = () => visitor?.abort();
+  channels.subscribe("http.client.response.finish", abort);
+  cluster.cleanups.push(() => channels.unsubscribe("http.client.response.finish", abort));
   for (const key of ["left", "again"]) {
     const { signal } = (visitor = new AbortController());
     await assert.rejects(topic.hold(key, "first", { ttl: 600_000, signal }), {
