@@ -1,10 +1,12 @@
 //! The requests of the lab's clients, and the answers to them.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::time::Duration;
 
 use gossiper_core::Instant;
 
 use super::message::Ask;
+use super::{CLIENT_TIMEOUT, INIT_TIMEOUT};
 
 /// The purpose of a request.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -19,6 +21,13 @@ pub(super) enum Asked {
     Probe,
     /// A request that a node may answer in any way, or not at all.
     Optional,
+}
+
+impl Asked {
+    /// How long a node may take to answer, as in Maelstrom.
+    pub(super) fn timeout(self) -> Duration {
+        if self == Self::Init { INIT_TIMEOUT } else { CLIENT_TIMEOUT }
+    }
 }
 
 /// A request that waits for its answer.

@@ -59,6 +59,7 @@ impl Run {
         };
         let is_possible = end > now
             && is_planned
+            && !self.backlogs.contains_key(&node)
             && self.probes.can_wait(node)
             && self.wire.network().queued(node) <= QUEUED_MAX;
         let start = self.phases.main.filter(|_| is_possible)?;

@@ -50,7 +50,7 @@ mod tests;
 mod tracebacks;
 mod transport;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::Write;
 use std::sync::Arc;
@@ -73,6 +73,7 @@ use self::phases::Phases;
 use self::probes::Probes;
 use self::remarks::ErrorReplies;
 pub use self::results::{About, Files, Results, ValueLine};
+use self::setup::Backlog;
 use self::silence::Silences;
 use crate::dialect::Dialect;
 use crate::fault::{Event, FaultState};
@@ -106,7 +107,7 @@ pub enum Order {
     Write {
         /// The node.
         node: usize,
-        /// When the line was due; `None` for probes.
+        /// When the line was due; `None` for probes, and for lines that have waited for a restart.
         due: Option<Instant>,
         /// The line, without a line end.
         line: Arc<[u8]>,
@@ -139,6 +140,8 @@ pub struct Run {
     phases: Phases,
     /// Unanswered requests of the set-up.
     awaited: usize,
+    /// The input of each restarted node that isn't set up yet.
+    backlogs: BTreeMap<usize, Backlog>,
     now: Instant,
     wire: Wire<Message>,
     faults: FaultState,
@@ -211,6 +214,7 @@ impl Run {
             phase: Phase::SetUp,
             phases: Phases::default(),
             awaited: 0,
+            backlogs: BTreeMap::new(),
             now: Instant::START,
             wire: Wire::new(Network::new(nodes, config.latency, config.seed)),
             faults: FaultState::new(config.faults.clone()),
@@ -455,7 +459,10 @@ impl Run {
         // A probe doesn't pass through the network, where it would occupy the node's input thread.
         let id = self.wire.number();
         let line = self.line(id, Address::Client(prober), node, &request);
-        self.orders.push(Order::Write { node, due: None, line });
+        match self.backlogs.get_mut(&node) {
+            Some(backlog) => backlog.push(line),
+            None => self.orders.push(Order::Write { node, due: None, line }),
+        }
     }
 
     fn note(&mut self, node: usize, what: What) {

@@ -1,13 +1,20 @@
 //! How nodes get their names and neighbors, at the start and after a kill.
+//!
+//! A node may handle each message in a thread of its own, as Maelstrom's Go library does. So it gets
+//! `topology` only after its `init_ok`, and work only after its `topology_ok`. At the start, the
+//! whole run waits for that. After a restart, the run goes on, and the node's input waits instead.
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use super::clients::{Asked, Request};
-use super::{Address, CLIENT_TIMEOUT, Cut, INIT_TIMEOUT, Order, Phase, Run};
+use super::{Address, Cut, Order, Phase, Run};
 use crate::lines::{self, Parsed, answer, flaw};
 use crate::load::Workload;
 use crate::text;
 use crate::verdict::What;
+
+/// The lines that wait for a restarted node to finish its set-up.
+pub(super) type Backlog = Vec<Arc<[u8]>>;
 
 impl Run {
     /// Starts all nodes and gives each its name.
@@ -19,16 +26,25 @@ impl Run {
         }
     }
 
-    /// Restarts a node. It gets `topology` right after `init`, before any request that a client
-    /// sends in the meantime.
+    /// Restarts a node, and holds its other input back until it is set up.
     pub(super) fn restart(&mut self, node: usize) {
         self.orders.push(Order::Start(node));
         let client = self.clients.add();
         self.ask_to_init(client, node);
-        if self.config.workload == Workload::Broadcast {
+        self.backlogs.insert(node, Backlog::new());
+    }
+
+    /// Continues the set-up of a restarted node, which has answered this request.
+    fn on_restarting(&mut self, Request { node, asked, .. }: Request) {
+        if asked == Asked::Init && self.config.workload == Workload::Broadcast {
+            let fields = lines::topology_fields(&self.config.nodes, self.config.topology);
             let client = self.clients.add();
-            self.ask_to_link(client, node, Asked::Topology);
+            let request = self.request(client, node, "topology", &fields, Asked::Topology);
+            // In the network, the request could time out behind a peer's slow message.
+            return self.send_at_once(client, node, request);
         }
+        let backlog = self.backlogs.remove(&node).into_iter().flatten();
+        self.orders.extend(backlog.map(|line| Order::Write { node, due: None, line }));
     }
 
     fn ask_to_init(&mut self, client: usize, node: usize) {
@@ -65,7 +81,7 @@ impl Run {
         }
         let needs_topology = self.config.workload == Workload::Broadcast;
         if self.phase != Phase::SetUp {
-            return;
+            return self.on_restarting(request);
         }
         self.awaited -= 1;
         let is_starting = request.asked == Asked::Init && self.awaited > 0;
@@ -91,21 +107,10 @@ impl Run {
         }
     }
 
-    /// How long a node may take to answer `init` or `topology`.
-    pub(super) fn set_up_timeout(&self, asked: Asked) -> Duration {
-        match asked {
-            Asked::Init => INIT_TIMEOUT,
-            // Like any other request, as in Maelstrom.
-            _ if self.phase == Phase::SetUp => CLIENT_TIMEOUT,
-            // A restarted node gets both at once.
-            _ => INIT_TIMEOUT + CLIENT_TIMEOUT,
-        }
-    }
-
     /// A node has not answered `init` or `topology` in time.
     pub(super) fn on_set_up_expired(&mut self, request: Request) {
         let node = request.node;
-        let timeout = self.set_up_timeout(request.asked);
+        let timeout = request.asked.timeout();
         if self.faults.is_paused(node) {
             // A paused node will answer when it continues.
             self.clients.wait_on(request, self.now + timeout);

@@ -4,6 +4,7 @@ mod advice;
 mod circling;
 mod evidence;
 mod fairness;
+mod restarts;
 mod screens;
 mod tracebacks;
 mod unique_ids;
@@ -629,47 +630,6 @@ fn output_of_a_killed_node_does_not_count() {
     cluster.carry_out(kill);
     cluster.run.on_line(kill, 1, b"and more");
     assert!(cluster.run.misconducts().list().is_empty());
-}
-
-#[test]
-fn a_restarted_node_gets_its_topology_before_other_requests() {
-    let faults =
-        plan(2, r#"[{"at_ms":1000,"start":"kill","nodes":[1]}, {"at_ms":2000,"stop":"kill"}]"#);
-    let mut run = Run::new(RunConfig { faults, ..config(2) }, Box::new(io::sink())).unwrap();
-    let mut kinds = Vec::new();
-    let mut now = Instant::START;
-    // Nobody answers but to init and topology, and the restarted node not even to those.
-    while run.phase() != Phase::Drain {
-        let mut orders = Vec::new();
-        run.take_orders(&mut orders);
-        for order in orders {
-            match order {
-                Order::Start(1) => kinds.clear(),
-                Order::Write { node, line, .. } => {
-                    let message: Value = serde_json::from_slice(&line).unwrap();
-                    let body = &message["body"];
-                    let kind = body["type"].as_str().unwrap();
-                    if node == 1 {
-                        kinds.push(kind.to_owned());
-                    }
-                    if run.phase() == Phase::SetUp {
-                        let body = reply(body, &format!("{kind}_ok"));
-                        let src = format!("n{node}");
-                        let line = json!({"src": src, "dest": message["src"], "body": body});
-                        run.on_line(now, node, line.to_string().as_bytes());
-                    }
-                }
-                _ => {}
-            }
-        }
-        let Some(next) = run.next_event().filter(|next| next.0 < 12_000_000_000) else { break };
-        now = now.max(next);
-        run.advance(now);
-    }
-    assert_eq!(kinds[..2], ["init", "topology"]);
-    assert!(kinds.len() > 2, "{kinds:?}");
-    // It has as long for `topology` as for both.
-    assert_eq!(run.phase(), Phase::Main);
 }
 
 #[test]

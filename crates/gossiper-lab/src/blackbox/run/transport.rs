@@ -8,7 +8,7 @@ use super::clients::Asked;
 use super::flow::Passage;
 use super::journal::Name;
 use super::message::Message;
-use super::{CLIENT_TIMEOUT, Cut, Order, Phase, Run, UNDER_WAY_BYTES_MAX};
+use super::{Cut, Order, Phase, Run, UNDER_WAY_BYTES_MAX};
 use crate::dialect::Reading;
 use crate::lines::{self, Parsed};
 use crate::network::{self, Address, Envelope};
@@ -189,7 +189,15 @@ impl Run {
             let line = String::from_utf8_lossy(&line);
             self.orders.push(Order::Say(format!("{} gets {line}", self.config.nodes[node])));
         }
-        self.orders.push(Order::Write { node, due: Some(at), line });
+        let is_part_of_set_up = match from {
+            Address::Client(_) => matches!(self.kinds.name(message.kind), "init" | "topology"),
+            // A node may ask its peers for their values before it answers `init`.
+            Address::Node(_) => message.reading.is_reply,
+        };
+        match self.backlogs.get_mut(&node).filter(|_| !is_part_of_set_up) {
+            Some(backlog) => backlog.push(line),
+            None => self.orders.push(Order::Write { node, due: Some(at), line }),
+        }
         match from {
             Address::Node(peer) => {
                 let reading = &message.reading;
@@ -246,16 +254,30 @@ impl Run {
                 return;
             }
         }
+        let sent = self.begin(from, to, message);
+        // No fault of a plan looks at a message's content.
+        if let Some(copy) = self.wire.carry(sent, &Content::UNKNOWN) {
+            self.record(&copy);
+        }
+    }
+
+    /// Hands a client's request to a node, ahead of the messages that wait for that node.
+    pub(super) fn send_at_once(&mut self, client: usize, node: usize, request: Message) {
+        let sent = self.begin(Address::Client(client), Address::Node(node), request);
+        let delivered = self.wire.bypass(sent);
+        let record = self.record(&delivered);
+        self.hand_over(node, self.now, &delivered.envelope, record);
+    }
+
+    /// Records that a message is sent, and returns that event.
+    fn begin(&mut self, from: Address, to: Address, message: Message) -> MessageEvent<Message> {
         if self.config.log_net_send {
             let line = String::from_utf8_lossy(&message.line);
             self.orders.push(Order::Say(format!("sent: {line}")));
         }
         let sent = self.wire.begin(self.now, from, to, message);
         self.record(&sent);
-        // No fault of a plan looks at a message's content.
-        if let Some(copy) = self.wire.carry(sent, &Content::UNKNOWN) {
-            self.record(&copy);
-        }
+        sent
     }
 
     /// Notes and returns a client's request.
@@ -267,11 +289,7 @@ impl Run {
         fields: &str,
         asked: Asked,
     ) -> Message {
-        let timeout = match asked {
-            Asked::Operation(..) | Asked::Probe | Asked::Optional => CLIENT_TIMEOUT,
-            Asked::Init | Asked::Topology => self.set_up_timeout(asked),
-        };
-        let id = self.clients.ask(client, node, asked, self.now + timeout);
+        let id = self.clients.ask(client, node, asked, self.now + asked.timeout());
         let name = &self.config.nodes[node];
         let (line, body) = lines::request(&format!("c{client}"), name, kind, fields, id);
         Message {
