@@ -175,6 +175,8 @@ impl Results {
 /// All runs as a table, the newest first.
 fn runs(store: &Path) -> String {
     let mut runs: Vec<PathBuf> = folders(store).iter().flat_map(|path| folders(path)).collect();
+    // The store also has the folders of `gossiper grade`, and those of Maelstrom.
+    runs.retain(|run| ["net.jsonl", "results.json"].iter().any(|file| run.join(file).exists()));
     // Names start with the time.
     runs.sort_by(|a, b| b.file_name().cmp(&a.file_name()));
     if runs.is_empty() {

@@ -103,3 +103,23 @@ fn silent_connections_and_endless_headers_hold_up_no_other_request() {
     assert_eq!(server.ask("GET", &"/a".repeat(50_000)).0, 400);
     assert_eq!(server.ask("GET", "/").0, 200);
 }
+
+#[test]
+fn a_grading_is_not_listed_as_an_unfinished_run() {
+    let scratch = Scratch::new();
+    scratch.file("ada.py", "");
+    let grading = Command::new(env!("CARGO_BIN_EXE_gossiper"))
+        .args(["grade", "--task", "fanout", "ada.py"])
+        .current_dir(scratch.path())
+        .output()
+        .unwrap();
+    assert!(scratch.path().join("store/grade").read_dir().unwrap().count() > 0, "{grading:?}");
+    let server = Server::start(&scratch);
+    let list = server.ask("GET", "/").1;
+    assert!(list.contains("There are no runs yet"), "{list}");
+
+    // A run that has been killed leaves its messages.
+    fs::create_dir_all(scratch.path().join("store/broadcast/killed")).unwrap();
+    scratch.file("store/broadcast/killed/net.jsonl", "");
+    assert_eq!(server.ask("GET", "/").1.matches("not finished</a>").count(), 1);
+}
