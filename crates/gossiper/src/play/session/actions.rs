@@ -23,6 +23,7 @@ impl Session<'_> {
     /// Starts a command. Fails if it is impossible now.
     pub(super) fn begin(&mut self, lane: Lane, line: &str, command: Command) -> Result<(), String> {
         let line = line.trim();
+        self.log_command(line);
         if lane != Lane::Console && matches!(command, Command::Save(_) | Command::Quit) {
             return Err("only the terminal can save a file or quit; the page can download".into());
         }
@@ -44,7 +45,6 @@ impl Session<'_> {
                 | Command::Save(_)
                 | Command::Help
         );
-        self.cluster.record(Event::Command { text: text::cut(line, SAID_CHARS_MAX) });
         let waits = self.waits.len();
         let said = self.carry_out(lane, command);
         if is_saved && said.is_ok() {
@@ -61,6 +61,11 @@ impl Session<'_> {
         }
         self.publish();
         said.map(drop)
+    }
+
+    /// Shows a command in the page's log.
+    pub(super) fn log_command(&mut self, line: &str) {
+        self.cluster.record(Event::Command { text: text::cut(line.trim(), SAID_CHARS_MAX) });
     }
 
     pub(super) fn write_down(&mut self, line: &str) {

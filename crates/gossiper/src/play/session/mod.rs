@@ -296,6 +296,9 @@ impl<'a> Session<'a> {
             && let Ok((line, reply)) = clicks.try_recv()
         {
             let done = self.begin_line(Lane::Page, &line);
+            if let Err(why) = &done {
+                self.log(why);
+            }
             // The page may have been closed.
             let _ = reply.send(done);
         }
@@ -316,7 +319,8 @@ impl<'a> Session<'a> {
     }
 
     fn begin_line(&mut self, lane: Lane, line: &str) -> Result<(), String> {
-        self.names.parse(line)?.map_or(Ok(()), |command| self.begin(lane, line, command))
+        let command = self.names.parse(line).inspect_err(|_| self.log_command(line))?;
+        command.map_or(Ok(()), |command| self.begin(lane, line, command))
     }
 
     fn nodes(&self) -> usize {
@@ -326,6 +330,11 @@ impl<'a> Session<'a> {
     /// Prints a text, and shows it in the page.
     fn say(&mut self, text: &str) {
         (self.print)(text);
+        self.log(text);
+    }
+
+    /// Shows a text in the page's log.
+    fn log(&mut self, text: &str) {
         let lines = text.lines().take(100).map(|line| text::cut(line, SAID_CHARS_MAX));
         self.cluster.record(Event::Said { text: lines.collect::<Vec<_>>().join("\n") });
     }
