@@ -71,7 +71,7 @@ function valueTiles() {
     : [["set.lost", tile("Lost values", num(set.lost), "", lossNote(set), set.lost > 0 ? failed("lost") : undefined)]];
   // In a single node, it takes no time.
   if (propagation && propagation["1"] !== 0) {
-    const howMany = incomplete && !ending ? `${num(incomplete)} of ${num(set.attempted)} values never reached every node` : null;
+    const howMany = incomplete && !ending ? `${num(incomplete)} of ${num(set.attempted)} values didn’t end up on every node` : null;
     const note = (key) => howMany ?? (!plan.probes ? "as far as the clients’ reads show" : ideal["1"] ? `at best ${quantile(ideal, key)}` : "");
     tiles.push(["", timeTile("Propagation, median", quantile(propagation, "0.5"), note("0.5"))]);
     if (propagation["0.5"] !== null) tiles.push(["", timeTile("Propagation, maximum", quantile(propagation, "1"), note("1"))]);

@@ -209,7 +209,7 @@ fn values(results: &Results) -> String {
     // Before the final reads, values may still be on their way.
     let or_0 = |count| if results.phases_ms.last_reads.is_some() { count } else { 0 };
     let problems = [
-        (or_0(results.incomplete), "never reached every node"),
+        (or_0(results.incomplete), "not on every node"),
         (set.lost, "lost"),
         (or_0(set.never_read), "never read"),
         (set.duplicated, "duplicated"),

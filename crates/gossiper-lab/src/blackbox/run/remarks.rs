@@ -139,7 +139,7 @@ impl Run {
             0 => String::new(),
             more => format!(" and {more} more nodes lack some"),
         };
-        let count = format!("{} of {values} values never reached every node", gaps.values);
+        let count = format!("{} of {values} values didn't end up on every node", gaps.values);
         let text = format!("{count}: {}{more}.", named.join(", "));
         (gaps.values > 0).then(|| Reason::about(Topic::LackingNodes { total: count + "." }, text))
     }

@@ -42,7 +42,7 @@ fn a_traceback_replaces_the_advice_only_if_a_thread_has_died() {
     };
     let deaf: Behavior = |_, _, _| Vec::new();
     for (behavior, fact, advice, starts) in [
-        (mute, "never reached every node", "Forward each new value", true),
+        (mute, "didn't end up on every node", "Forward each new value", true),
         (hanging, "answered nothing after", "Look for a deadlock", true),
         (deaf, "did not answer `init`", "flush", false),
     ] {

@@ -48,7 +48,7 @@ fn a_node_that_hangs_until_the_end_does_not_pass() {
     };
     let (results, ..) = play(config(3), one);
     expect_stricter(&results, &["n1 hangs: it answered nothing after 4."]);
-    let lacks = |reason: &String| reason.contains("never reached every node: n1 lacks");
+    let lacks = |reason: &String| reason.contains("didn't end up on every node: n1 lacks");
     assert!(results.reasons.iter().any(lacks), "{:#?}", results.reasons);
 }
 
@@ -451,7 +451,7 @@ fn a_node_without_a_client_can_hang_too() {
         }
     });
     expect_stricter(&results, &["n4 hangs: it answered nothing after 2."]);
-    let lacks = |reason: &String| reason.contains("never reached every node: n4 lacks");
+    let lacks = |reason: &String| reason.contains("didn't end up on every node: n4 lacks");
     assert!(results.reasons.iter().any(lacks), "{:#?}", results.reasons);
 }
 
