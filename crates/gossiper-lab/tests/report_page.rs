@@ -263,7 +263,7 @@ fn a_value_that_no_node_forwards_is_shown_where_it_got_stuck() {
     expect_sound(&found);
     assert_eq!(found["suspect"], "See where value 0 got stuck ↓");
     let story = found["story"].as_str().expect("a text");
-    assert!(story.ends_with("n1 and n2 never had it."), "{story}");
+    assert!(story.ends_with("At the end, it is missing on n1 and n2."), "{story}");
     assert_eq!(found["sections"], serde_json::json!(["figures", "messages", "time", "nodes"]));
 }
 

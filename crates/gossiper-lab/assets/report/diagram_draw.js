@@ -252,26 +252,24 @@ function paintOne(pen, model, at, view, places) {
   pen.fill();
 }
 
-/** Where and when a followed value first was on each node, and which nodes never got it. */
+/** What a lane says of a followed value that its node lacks at the end. */
+function laneNote(arrivals, node) {
+  const loss = arrivals.losses.find((it) => it.node === node);
+  if (loss) return loss.killed ? "lost it in a kill" : "forgot it";
+  return ending ? "not seen with it" : "lacks it at the end";
+}
+
+/** Where and when a followed value arrived on each node, and which nodes lack it at the end. */
 function paintArrivals(pen, arrivals, view, places) {
   const start = arrivals.at_ms / 1000;
+  const origin = knownValue(arrivals.value)?.node;
   pen.lineWidth = 1.6;
-  arrivals.after_us.forEach((us, node) => {
-    const y = places.y(node);
-    if (us === null) {
-      if (!run.values.live[node] || y < RULER || y > places.height) return;
-      pen.font = "600 12px system-ui, sans-serif";
-      pen.textAlign = "right";
-      pen.textBaseline = "bottom";
-      pen.fillStyle = color("bad");
-      pen.fillText("never got it", places.width - 8, y - 1);
-      return;
-    }
-    const x = places.x(start + us / 1e6);
+  const mark = (node, at, isBroadcast) => {
+    const [x, y] = [places.x(at), places.y(node)];
     if (x < places.gutter || x > places.width || y < RULER || y > places.height) return;
     pen.beginPath();
     const r = Math.min(5, Math.max(2.5, view.rowHeight * 0.24));
-    if (us <= 0) {
+    if (isBroadcast) {
       pen.moveTo(x, y - r * 1.5);
       pen.lineTo(x + r * 1.5, y);
       pen.lineTo(x, y + r * 1.5);
@@ -280,9 +278,22 @@ function paintArrivals(pen, arrivals, view, places) {
     } else {
       pen.arc(x, y, r, 0, 7);
     }
-    pen.fillStyle = us <= 0 ? color("text") : color("panel");
+    pen.fillStyle = isBroadcast ? color("text") : color("panel");
     pen.strokeStyle = color("text");
     pen.fill();
     pen.stroke();
+  };
+  for (const { node, from_ms } of arrivals.losses) mark(node, from_ms / 1000, false);
+  arrivals.after_us.forEach((us, node) => {
+    if (us !== null) return mark(node, start + us / 1e6, us <= 0);
+    const y = places.y(node);
+    if (!run.values.live[node] || y < RULER || y > places.height) return;
+    pen.font = "600 12px system-ui, sans-serif";
+    pen.textAlign = "right";
+    pen.textBaseline = "bottom";
+    pen.fillStyle = color("bad");
+    // On a phone, more than two words would run through the messages.
+    pen.fillText(laneNote(arrivals, node).split(" ", places.width < 500 ? 2 : undefined).join(" "), places.width - 8, y - 1);
   });
+  if (origin !== undefined) mark(origin, start, true);
 }

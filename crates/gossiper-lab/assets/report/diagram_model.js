@@ -83,11 +83,20 @@ function nodeList(nodes) {
   return listed(named);
 }
 
-/** Why a node lacks a value that a client gave it. */
+/** Why a node lacks a value that a client gave it, although no answer of that node has listed the value. */
 function ownLoss({ node, at_ms }) {
   const kill = run.faults.spans.find((span) => span.kind === "kill" && span.nodes.includes(node) && span.from_ms >= at_ms);
-  if (kill) return `${nameOf(node)} was killed at ${moment(kill.from_ms / 1000)}, and didn’t get it back.`;
+  if (kill) return `${nameOf(node)} got it from a client, and was killed at ${moment(kill.from_ms / 1000)}.`;
   return `${nameOf(node)} got it from a client, but its last read lacks it.`;
+}
+
+/** A sentence about the nodes that have lost a value by a kill, or about those that have lost it while they ran. */
+function toldLosses(losses, isByKill) {
+  const some = losses.filter(({ killed }) => killed === isByKill);
+  if (!some.length) return [];
+  const [who, when] = [nodeList(some.map(({ node }) => node)), moment(some[0].until_ms / 1000)];
+  if (some.length > 1) return [isByKill ? `${who} had it until they were killed.` : `${who} listed it, and later didn’t.`];
+  return [isByKill ? `${who} had it until it was killed at ${when}.` : `${who} listed it, but no longer at ${when}.`];
 }
 
 /** How a followed value spread. The evidence below the verdict says why a value got stuck. */
@@ -96,12 +105,11 @@ function storyOf({ value, arrivals }) {
   if (!known) return null;
   const start = `Value ${value} was broadcast on ${nameOf(known.node)} at ${moment(known.at_ms / 1000)}.`;
   if (known.propagation_ms !== null) return `${start} It reached every node within ${ms(known.propagation_ms)}; the last was ${nameOf(known.last?.[0])}.`;
-  if (!arrivals) return `${start} It never reached every node.`;
-  const lacking = names.map((_, node) => node).filter((node) => run.values.live[node] && arrivals.after_us[node] === null);
-  const missing = lacking.filter((node) => node !== known.node);
-  const told = [start];
-  if (missing.length < lacking.length) told.push(ownLoss(known));
-  if (!missing.length) return told.join(" ");
-  told.push(`${nodeList(missing)} never had it.`);
-  return told.join(" ");
+  const lacking = names.map((_, node) => node).filter((node) => run.values.live[node] && arrivals?.after_us[node] === null);
+  if (!lacking.length) return start;
+  const losses = arrivals.losses.filter(({ node }) => lacking.includes(node));
+  const isUnlisted = lacking.includes(known.node) && !losses.some(({ node }) => node === known.node);
+  // A run that ended early has no final reads.
+  const end = ending ? `When the run ended, it wasn’t seen on ${nodeList(lacking)}.` : `At the end, it is missing on ${nodeList(lacking)}.`;
+  return [start, ...toldLosses(losses, true), ...toldLosses(losses, false), end, ...(isUnlisted ? [ownLoss(known)] : [])].join(" ");
 }

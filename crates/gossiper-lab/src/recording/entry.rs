@@ -58,6 +58,9 @@ pub enum Event {
     /// Compared with its previous answer to `read`, a node lists the values `gained`, and no longer
     /// lists the values `lost`. A node that starts has no values.
     Values { node: String, gained: Vec<String>, lost: Vec<String> },
+    /// The files of a run don't show whether a node has these values, from now until a time in
+    /// microseconds, or until the end.
+    Unknown { node: String, values: Vec<String>, until: Option<u64> },
     /// A node has been killed. All nodes run at the beginning, unless they are killed at time 0.
     Killed { node: String },
     /// A node has ended by itself, with a status such as `exit code 1`.

@@ -78,7 +78,7 @@ pub struct Form {
     #[serde(skip)]
     pub says_gossip: bool,
     /// Whether the recording has only its beginning.
-    #[serde(skip)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_cut: bool,
 }
 

@@ -32,6 +32,7 @@ use serde::{Deserialize, Serialize};
 pub use self::entry::{Entry, Event, Faults};
 pub use self::meaning::{Form, Meaning, Route, Seen, notation};
 pub use self::observer::Observer;
+pub use self::of_run::Loss;
 use crate::input;
 pub use crate::testbed::Cause;
 use crate::testbed::Clock;
@@ -71,6 +72,10 @@ pub struct Head {
     /// The value that shows best what went wrong, if the mark doesn't tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
+    /// The values that the trace of a run of `gossiper test` follows. In such a trace, each change of a
+    /// node's values has an entry with the time of that change, so a reader must infer none from the messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub followed: Option<Vec<String>>,
     /// The clock of a run of `gossiper check`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<Clock>,
@@ -128,9 +133,19 @@ impl Recording {
     /// An empty recording of these nodes.
     pub fn new(program: &str, nodes: Vec<String>, topology: Option<Links>) -> Self {
         let (title, program) = (String::new(), program.to_owned());
-        let (mark, value, clock, rerun) = Default::default();
-        let head =
-            Head { format: FORMAT, title, program, nodes, topology, mark, value, clock, rerun };
+        let (mark, value, followed, clock, rerun) = Default::default();
+        let head = Head {
+            format: FORMAT,
+            title,
+            program,
+            nodes,
+            topology,
+            mark,
+            value,
+            followed,
+            clock,
+            rerun,
+        };
         Self { head, script: Vec::new(), entries: Vec::new() }
     }
 

@@ -17,7 +17,7 @@ use crate::testbed::Content;
 use crate::text;
 
 /// The page and the findings follow no further values. Nobody could tell them apart.
-const VALUES_MAX: usize = 1000;
+pub(super) const VALUES_MAX: usize = 1000;
 /// They cut a longer value.
 const VALUE_CHARS_MAX: usize = 200;
 /// The memory for values that no client has sent. A node that invents values can't take more.
@@ -55,6 +55,8 @@ pub struct Observer {
     /// Whether the topology is a tree. If it isn't, gossiper's own nodes compute their own.
     has_tree: bool,
     followed: BTreeSet<String>,
+    /// Whether the head names the followed values, and the trace has an entry for each change of them.
+    is_run: bool,
     invented_bytes: usize,
     flights: BTreeMap<u64, Meaning>,
     /// The last message that a node or a client has sent. The network may duplicate it.
@@ -81,7 +83,8 @@ impl Observer {
             is_own: head.is_own(),
             only_gossips: strategy
                 .is_some_and(|it| it.starts_with("gossip") || head.topology.is_none()),
-            followed: head.value.iter().cloned().collect(),
+            followed: head.value.iter().chain(head.followed.iter().flatten()).cloned().collect(),
+            is_run: head.followed.is_some(),
             invented_bytes: 0,
             flights: BTreeMap::new(),
             last: None,
@@ -126,7 +129,9 @@ impl Observer {
         };
         let (at, mut seen) = (entry.at, vec![self.see(entry)]);
         for event in list.map(|(node, list)| self.compare(node, &list)).unwrap_or_default() {
-            seen.push(self.see(Entry { at, event }));
+            if !(self.is_run && matches!(event, Event::Values { .. })) {
+                seen.push(self.see(Entry { at, event }));
+            }
         }
         seen
     }
@@ -182,7 +187,7 @@ impl Observer {
             // A followed value has been cut already.
             let known = self.followed.get(value).cloned();
             let value = known.unwrap_or_else(|| text::cut(value, VALUE_CHARS_MAX));
-            if self.followed.len() < VALUES_MAX {
+            if self.followed.len() < VALUES_MAX && !self.is_run {
                 self.followed.insert(value.clone());
             }
             (self.followed.contains(&value) && distinct.insert(value.clone())).then_some(value)

@@ -1,18 +1,22 @@
 //! Reads the folder of a run of `gossiper test` as a recording. Time 0 is the start of the main phase.
 
-use std::collections::BTreeMap;
+mod facts;
+mod holdings;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{BufReader, ErrorKind};
 use std::path::Path;
 use std::time::Duration;
 
 use gossiper_core::Instant;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use self::facts::Followed;
+use self::holdings::Holdings;
 use super::{Cause, Event, Mark, NODES_MAX, Recording};
-use crate::dialect;
 use crate::fault::{Change, FaultPlan, FaultState, Rules};
 use crate::network::{Latency, Network};
 use crate::testbed::{self, Wire};
@@ -22,8 +26,6 @@ use crate::topology::Topology;
 /// has the part that begins shortly before the value that went wrong.
 const BYTES_MAX: u64 = 8 << 20;
 const LEAD_MS: f64 = 1000.0;
-/// A node may list a value this long after the message that brought it.
-const HANDLING_MS: f64 = 1000.0;
 
 #[derive(Deserialize)]
 struct Results {
@@ -42,6 +44,7 @@ struct Plan {
     nodes: Vec<String>,
     latency_ms: u32,
     topology: String,
+    probes: bool,
 }
 
 #[derive(Deserialize)]
@@ -51,8 +54,23 @@ struct Value {
     arrived_ms: f64,
     acknowledged: bool,
     arrivals_ms: Vec<Option<f64>>,
+    losses: Option<Vec<Loss>>,
     #[serde(default)]
     is_example: bool,
+}
+
+/// A time in which a node had a value before it lost that value, as `values.jsonl` has it.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct Loss {
+    /// The node, as an index into the plan's nodes.
+    pub node: u32,
+    /// When the value arrived. If it had been lost before in this life of the node, when the node listed it again.
+    /// Null if a client has given the value to the node, and the node's next answer already lacked it.
+    pub from_ms: Option<f64>,
+    /// When the node was killed, or first answered without the value.
+    pub until_ms: f64,
+    /// Whether the node was killed.
+    pub killed: bool,
 }
 
 #[derive(Deserialize)]
@@ -67,17 +85,21 @@ struct Message {
     #[serde(default)]
     copy: bool,
     body: Option<Box<RawValue>>,
+    values: Option<Vec<i64>>,
 }
 
-/// The times and the lists of each node's answers to `read`.
-type Reads = BTreeMap<String, Vec<(f64, Vec<i64>)>>;
+#[derive(Deserialize)]
+struct Broadcast {
+    message: i64,
+}
+
 /// Commands, with their times.
 type Script = Vec<(Duration, String)>;
 
 pub(super) fn read(folder: &Path) -> Result<Recording, String> {
     let no_run = "it has no results.json. Name the folder of a finished run, such as store/latest";
     let results: Results = items(folder, "results.json")?.next().ok_or(no_run)??;
-    let Results { plan, reasons, .. } = results;
+    let Results { plan, reasons, .. } = &results;
     if results.format != 1 {
         return Err("a newer version of gossiper has saved it".into());
     }
@@ -98,16 +120,10 @@ pub(super) fn read(folder: &Path) -> Result<Recording, String> {
         messages: Vec::new(),
     });
 
-    let mut script = add_faults(&mut recording, folder, &plan)?;
-    let reads = add_messages(&mut recording, folder, example.map_or(0.0, |it| it.arrived_ms))?;
-    for value in &values {
-        add_value(&mut recording, value, &reads);
-        if value.acknowledged {
-            script.push((
-                time(value.arrived_ms),
-                format!("{} broadcast {}", value.node, value.value),
-            ));
-        }
+    let mut script = add_faults(&mut recording, folder, plan)?;
+    add_messages_and_values(&mut recording, folder, &results, &values)?;
+    for value in values.iter().filter(|value| value.acknowledged) {
+        script.push((time(value.arrived_ms), format!("{} broadcast {}", value.node, value.value)));
     }
     script.push((
         time(results.phases_ms.get("end").copied().flatten().unwrap_or(0.0)),
@@ -174,14 +190,60 @@ fn add_faults(recording: &mut Recording, folder: &Path, plan: &Plan) -> Result<S
     Ok(script)
 }
 
-fn add_messages(recording: &mut Recording, folder: &Path, focus_ms: f64) -> Result<Reads, String> {
+/// The recording must have its faults already.
+fn add_messages_and_values(
+    recording: &mut Recording,
+    folder: &Path,
+    results: &Results,
+    values: &[Value],
+) -> Result<(), String> {
+    let (names, shown) = (&results.plan.nodes, facts::shown(values));
+    if let ([first, .., last], true) = (shown, shown.len() < values.len()) {
+        recording.head.title += &format!("; only the values {} to {}", first.value, last.value);
+    }
+    let (followed, mut holdings) = facts::read(folder, results, shown, &recording.entries)?;
+    let kills = recording.entries.iter().filter_map(|entry| match &entry.event {
+        Event::Killed { node } => Some((node.clone(), entry.at)),
+        _ => None,
+    });
+    let kills: BTreeSet<(String, u64)> = kills.collect();
+    let focus_ms = values.iter().find(|value| value.is_example).map_or(0.0, |it| it.arrived_ms);
+    add_messages(recording, folder, focus_ms, |message| {
+        let receiver = names.iter().position(|name| *name == message.dest);
+        if let Some(node) = receiver.filter(|_| message.fate == "delivered") {
+            on_delivered(&mut holdings, &followed, node, message);
+        }
+    })?;
+    let is_killed = |node: usize, at| kills.contains(&(names[node].clone(), at));
+    recording.entries.extend(holdings.into_entries(names, &followed.texts, is_killed));
+    recording.head.followed = Some(followed.texts);
+    Ok(())
+}
+
+/// Adds as many messages as a page can show. `observe` gets all of them.
+fn add_messages(
+    recording: &mut Recording,
+    folder: &Path,
+    focus_ms: f64,
+    mut observe: impl FnMut(&Message),
+) -> Result<(), String> {
     let size =
         fs::metadata(folder.join("net.jsonl")).map_err(|it| format!("net.jsonl: {it}"))?.len();
     let first_ms = if size > BYTES_MAX { focus_ms - LEAD_MS } else { f64::MIN };
-    let (mut reads, mut bytes, mut last_ms, mut is_partial) = (Reads::new(), 0, 0.0, false);
+    let (mut bytes, mut last_ms, mut is_partial) = (0, 0.0, false);
     for (id, message) in (1..).zip(items::<Message>(folder, "net.jsonl")?) {
-        let Message { src, dest, sent_ms, ended_ms, r#type: kind, bytes: size, fate, copy, body } =
-            message?;
+        let Message {
+            src,
+            dest,
+            sent_ms,
+            ended_ms,
+            r#type: kind,
+            bytes: size,
+            fate,
+            copy,
+            body,
+            ..
+        } = message.inspect(&mut observe)?;
         // Without its broadcast, a value would look invented.
         if !(src.starts_with('c') && kind == "broadcast") {
             if sent_ms < first_ms || bytes > BYTES_MAX {
@@ -189,11 +251,6 @@ fn add_messages(recording: &mut Recording, folder: &Path, focus_ms: f64) -> Resu
                 continue;
             }
             last_ms = sent_ms;
-        }
-        if let Some(body) = body.as_ref().filter(|_| kind == "read_ok") {
-            let list = dialect::listed(dialect::wrapped(body.get()).as_bytes()).unwrap_or_default();
-            let list = list.iter().filter_map(|value| value.parse().ok()).collect();
-            reads.entry(src.clone()).or_default().push((sent_ms, list));
         }
         // The file leaves long bodies out.
         let stub = || format!(r#"{{"type":{},… ({size} bytes)"#, serde_json::json!(kind));
@@ -213,24 +270,18 @@ fn add_messages(recording: &mut Recording, folder: &Path, focus_ms: f64) -> Resu
         recording.head.title += &format!("; only the messages from {first:.1} s to {last:.1} s");
         recording.push(Duration::ZERO, Event::Skipped { messages: 0, lines: 0 });
     }
-    Ok(reads)
+    Ok(())
 }
 
-/// Adds the arrivals that the run's probes have found.
-fn add_value(recording: &mut Recording, value: &Value, reads: &Reads) {
-    for (node, arrival) in recording.head.nodes.clone().into_iter().zip(&value.arrivals_ms) {
-        let Some(arrival) = *arrival else { continue };
-        // An arrival is dated by its message. A read just after that message hasn't lost the value.
-        let reads = reads.get(&node).map_or(&[][..], Vec::as_slice);
-        let later = reads[reads.partition_point(|(at, _)| *at < arrival)..].iter();
-        let early = later
-            .take_while(|(at, list)| *at < arrival + HANDLING_MS && !list.contains(&value.value));
-        let at = time(early.last().map_or(arrival, |(at, _)| *at));
-        recording.push(
-            at,
-            Event::Values { node, gained: vec![value.value.to_string()], lost: Vec::new() },
-        );
-    }
+/// Tells the holdings of a message that has been delivered to a node.
+fn on_delivered(holdings: &mut Holdings, followed: &Followed, node: usize, message: &Message) {
+    let broadcast = || serde_json::from_str::<Broadcast>(message.body.as_ref()?.get()).ok();
+    let values = match (message.src.starts_with('c'), &*message.r#type) {
+        (true, "broadcast") => broadcast().map(|body| followed.indices(&[body.message])),
+        (true, _) => return,
+        (false, _) => message.values.as_ref().map(|values| followed.indices(values)),
+    };
+    holdings.on_delivered(micros(message.ended_ms.unwrap_or(message.sent_ms)), node, values);
 }
 
 /// The JSON values in a file. A missing file has none.
@@ -247,6 +298,10 @@ fn items<T: DeserializeOwned>(
 }
 
 /// The set-up, whose times are negative, happens at 0.
+fn micros(ms: f64) -> u64 {
+    (ms * 1000.0).round() as u64
+}
+
 fn time(ms: f64) -> Duration {
-    Duration::from_micros((ms * 1000.0).round() as u64)
+    Duration::from_micros(micros(ms))
 }

@@ -4,7 +4,7 @@ import { inspect } from "./inspector.js";
 import { isHeld } from "./model.js";
 import { el } from "./report.js";
 import { find, scene } from "./stage.js";
-import { change, goLive, onRefresh, select, send, state } from "./state.js";
+import { change, focusedValue, goLive, onRefresh, select, send, state } from "./state.js";
 import { stepThrough, togglePause } from "./timeline.js";
 import { byId, setText, sync } from "./view.js";
 
@@ -49,7 +49,8 @@ function onNode(name) {
 export function placeButtons() {
   const { trace, t } = state;
   if (scene.trace !== trace) return;
-  const values = trace.valuesAt(t).slice(-10);
+  const [all, focus] = [trace.valuesAt(t), focusedValue()];
+  const values = all.filter((value, index) => index >= all.length - 10 || value === focus);
   sync(byId("nodes"), trace.nodes.map((node) => ({
     key: node.name,
     make: () => el("button", { type: "button", onclick: () => onNode(node.name) }),
@@ -57,9 +58,11 @@ export function placeButtons() {
       const { x, y } = scene.places[node.index];
       const size = `${2 * scene.radius + 4}px`;
       Object.assign(button.style, { left: `${x}px`, top: `${y}px`, width: size, height: size });
-      const own = values.filter((value) => node.has(value, t)).join(", ") || "no value";
+      const [own, open] = ["has", "mayHave"].map((test) => values.filter((value) => node[test](value, t)).join(", "));
+      const none = values.length < all.length ? `none of ${values.join(", ")}` : "no value";
+      const held = [(own || !open) && `has ${own || none}`, open && `may have ${open}`].filter(Boolean).join("; ");
       const silence = trace.silence(node, t);
-      button.setAttribute("aria-label", `${node.name}: ${node.life(t).up ? `has ${own}${silence ? `; ${silence}` : ""}` : "down"}`);
+      button.setAttribute("aria-label", `${node.name}: ${node.life(t).up ? `${held}${silence ? `; ${silence}` : ""}` : "down"}`);
     },
   })));
 }
@@ -122,7 +125,8 @@ function startSettings() {
   setting("strategy", (value) => `strategy ${value}`, () => state.status.strategy ?? "hybrid");
 }
 
-const KEYS = {
+/** These keys act on the live cluster, so they do nothing while a recording is shown. */
+const LIVE_KEYS = {
   b: () => chooseTool("broadcast"),
   k: () => chooseTool("kill"),
   c: () => chooseTool("cut"),
@@ -130,6 +134,9 @@ const KEYS = {
   h: toggleHold,
   s: () => send("step"),
   d: () => send("drop"),
+};
+
+const KEYS = {
   l: goLive,
   p: togglePause,
   ",": () => stepThrough(-1),
@@ -155,7 +162,8 @@ export function startControls() {
   document.addEventListener("keydown", (event) => {
     const key = event.key.toLowerCase();
     const isTyping = event.target.matches("#command, #filter, select") || event.ctrlKey || event.metaKey || event.altKey;
-    if (state.trace && !isTyping && Object.hasOwn(KEYS, key)) KEYS[key]();
+    const keys = state.trace === state.live ? { ...KEYS, ...LIVE_KEYS } : KEYS;
+    if (state.trace && !isTyping && Object.hasOwn(keys, key)) keys[key]();
   });
   onRefresh(() => {
     const { hold } = network();

@@ -11,7 +11,7 @@ const CAUSES = {
   loss: "lost",
   down: "lost: the receiver is down",
   overflow: "lost: too many in flight",
-  choice: "dropped",
+  choice: "lost: dropped by a command",
 };
 
 /** A row names this many of a message's values, and counts the rest. */
@@ -98,9 +98,10 @@ function ofMessage(message) {
   if (isHeld(message, trace.now)) facts.push(", and held.");
   else if (message.cause) facts.push(`, and ${CAUSES[message.cause]}.`);
   else facts.push(message.end < Infinity && role !== "client" ? `, delivered ${ms(message.end - message.at)} later.` : ".");
+  if (message.isCut) facts.push(" Its body is too long for the recording.");
   if (message.copy) facts.push(" The network has made this copy; the node sent the message once.");
-  if (duplicate && role !== "client") facts.push(` A duplicate: ${to} already had ${message.values.length > 1 ? "all its values" : "its value"}.`);
-  if (message.wantsReply && !reply && !message.cause && message.end < trace.now) facts.push(" It has a msg_id, and no reply.");
+  if (duplicate && role !== "client") facts.push(` A duplicate: ${to} had already received ${message.values.length > 1 ? "all its values" : "its value"}.`);
+  if (message.wantsReply && !reply && !message.cause && !trace.hasGaps && message.end < trace.now) facts.push(" It has a msg_id, and no reply.");
   const actions = [];
   if (isHeld(message, trace.now) && trace === state.live) actions.push(["Deliver", () => send(`step ${id}`)], ["Drop", () => send(`drop ${id}`)]);
   if (reply) actions.push(["Show the reply", () => inspect(reply)]);

@@ -52,7 +52,8 @@ export function layout(trace, hasLinks, width, height) {
   const isCrowded = trace.nodes.length > 12;
   // On a low stage, the margins shrink, but the lowest nodes keep the room for their labels.
   const scale = Math.min(1, height / 330);
-  const [top, bottom] = isCrowded ? [58 * scale, 32] : [68 * scale, Math.max(42, 56 * scale)];
+  // Only a narrow top row may reach up between the values and the faults.
+  const [top, bottom] = isCrowded ? [60, 32] : [hasLinks && grid(trace) ? 76 : 68 * scale, Math.max(42, 56 * scale)];
   const margin = { x: Math.min(width * 0.14, isCrowded ? 40 : 110), top, bottom };
   const tall = Math.max(height - margin.top - margin.bottom, 40);
   const fit = (units, stretch) => {

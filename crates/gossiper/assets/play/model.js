@@ -27,6 +27,8 @@ class Node {
     this.lives = [{ at: -1, up: true }];
     /** For each value, the times in which the node has listed it: {at, until, via}. */
     this.values = new Map();
+    /** For each value, the times in which the recording doesn't show whether the node has it: {at, until}. */
+    this.unknown = new Map();
     /** For each value that the node doesn't list yet, the messages that have brought it. */
     this.arrivals = new Map();
     this.sent = [];
@@ -43,6 +45,11 @@ class Node {
   has(value, t) {
     const span = latest(this.values.get(value) ?? [], t);
     return span && t < span.until ? span : undefined;
+  }
+
+  /** Whether the recording leaves open if the node has a value at a time. */
+  mayHave(value, t) {
+    return t < latest(this.unknown.get(value) ?? [], t)?.until;
   }
 
   /** The first traceback since the node's last start. */
@@ -80,6 +87,10 @@ export class Trace {
     this.notes = [];
     /** The moments that the picture never skips: {at, kind, …}. */
     this.notable = [];
+    /** Whether messages or their bodies are missing. Then the absence of a message proves nothing. */
+    this.hasGaps = false;
+    /** Whether whole messages are missing, so that the recorded ones can't be counted. */
+    this.isPartial = false;
     this.entries = 0;
     this.since = 0;
     this.now = 0;
@@ -143,6 +154,8 @@ export class Trace {
       this.notes.push({ at, text: entry.text });
       this.#mark({ at, kind: "note" });
     } else if (entry.event === "mistake") this.#mark({ at, kind: "mistake" });
+    else if (entry.event === "skipped") this.isPartial ||= entry.messages > 0 || entry.lines === 0;
+    this.hasGaps ||= this.isPartial || (entry.is_cut === true && entry.role !== "client");
   }
 
   #mark(moment) {
@@ -153,13 +166,14 @@ export class Trace {
     if (!this.values.has(value)) this.values.set(value, { at, index: this.values.size });
   }
 
-  #sent(at, { id, from, to, body, role, kind, values, duplicate, copy, source, msg_id, answers, wants_reply }) {
+  #sent(at, { id, from, to, body, role, kind, values, duplicate, copy, source, is_cut, msg_id, answers, wants_reply }) {
     // The checker's network has no latency, but a message needs some time to be seen.
     const hop = Math.max(this.network(at).latency, 2);
     const message = {
       id, at, from, to, body, role, kind, values, duplicate, copy, source, hop,
       sender: this.byName.get(from),
       receiver: this.byName.get(to),
+      isCut: is_cut === true,
       wantsReply: wants_reply === true,
       isReply: answers !== undefined,
       // How far it has come at which time. The last point is a guess while it is in flight.
@@ -234,14 +248,18 @@ export class Trace {
       }
       for (const value of entry.gained.filter((value) => !node.has(value, at))) {
         const arrivals = node.arrivals.get(value) ?? [];
-        const recent = arrivals.find((message) => at - message.end < READ_DELAY);
+        // In a run of `gossiper test`, the entry has the time of the message that brought the value.
+        const recent = arrivals.find((message) => (this.head.followed ? message.end === at : at - message.end < READ_DELAY));
         const spans = node.values.get(value) ?? [];
         const since = Math.max(recent?.end ?? at, spans.at(-1)?.until ?? 0);
-        node.values.set(value, [...spans, { at: since, until: Infinity, via: recent ?? arrivals.at(-1) }]);
+        node.values.set(value, [...spans, { at: since, until: Infinity, via: recent ?? (this.head.followed ? undefined : arrivals.at(-1)) }]);
         node.arrivals.delete(value);
         this.#know(value, since);
         this.#mark({ at: since, kind: "gain", node, value });
       }
+    } else if (entry.event === "unknown") {
+      const span = { at, until: (entry.until ?? Infinity) / 1000 };
+      for (const value of entry.values) if (!node.unknown.get(value)?.push(span)) node.unknown.set(value, [span]);
     } else if (["started", "killed", "ended"].includes(entry.event)) {
       node.lives.push({ at, up: entry.event === "started", status: entry.status });
       for (const spans of node.values.values()) spans.at(-1).until = Math.min(spans.at(-1).until, at);

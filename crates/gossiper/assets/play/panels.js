@@ -6,15 +6,15 @@ import { countUntil, isHeld, latest } from "./model.js";
 import { cross, marker, prepare, route, short, trail } from "./paint.js";
 import { count, el, onTheme } from "./report.js";
 import { change, focusedValue, goLive, onRefresh, refresh, reveal, select, send, showOpened, state } from "./state.js";
-import { byId, errorOf, followEnd, setText, sync, textItem, tinted, valueItems } from "./view.js";
+import { byId, errorOf, followEnd, setText, sync, tally, textItem, tinted, valueItems } from "./view.js";
 
 /** Each symbol's name, its meaning, its look, and whether a message between nodes is drawn with it. */
 const LEGEND = [
   ["tree", "Passes a new value on along a link of the topology", { role: "tree" }, (it) => it.role === "tree"],
   ["gossip", "Belongs to the periodic gossip, or is a push to a random peer", { role: "gossip" }, (it) => it.role === "gossip"],
   ["bypass", "Goes around a neighbor that hasn’t acknowledged", { role: "bypass" }, (it) => it.role === "bypass"],
-  ["duplicate", "The receiver already has its values", { role: "tree", duplicate: true }, (it) => it.duplicate && it.role !== "ack"],
-  ["no value", "Carries no value", { role: "gossip", tones: [] }, (it) => it.values.length === 0 && it.role !== "ack"],
+  ["duplicate", "Its values have reached the receiver before", { role: "tree", duplicate: true }, (it) => it.duplicate && it.role !== "ack"],
+  ["no value", "Carries no value that the page can see and follows", { role: "gossip", tones: [] }, (it) => it.values.length === 0 && it.role !== "ack"],
   ["ack", "Answers another message", { role: "ack" }, (it) => it.role === "ack"],
   ["lost", "Never arrives", { role: "tree", isLost: true }, (it) => it.fails !== undefined],
 ];
@@ -47,24 +47,35 @@ function filterLegend() {
   });
 }
 
+/** The verdict of a run and its first reason. The other reasons open on request, so that the cluster keeps its room. */
+function folded(title, reasons) {
+  const [first, ...rest] = reasons.split("\n");
+  const head = [el("strong", {}, title), " ", first];
+  return rest.length > 0 ? el("details", {}, el("summary", {}, head), rest.join("\n")) : head;
+}
+
 export function showBanners() {
   const { trace, opened, status, isConnected } = state;
   const banners = [];
-  const add = (tone, title, text, ...actions) => {
+  const add = (tone, title, text, ...actions) => addWith(tone, `${title} ${text}`, () => [el("strong", {}, title), " ", text], actions);
+  const addWith = (tone, key, content, actions) => {
     const button = ([label, onclick], index) => el("button", { type: "button", class: index === 0 && "primary", onclick }, label);
-    const make = () => el("div", { class: `banner ${tone}` }, el("div", {}, el("strong", {}, title), text), actions.map(button));
-    banners.push({ key: `${title} ${text}`, make });
+    const make = () => el("div", { class: `banner ${tone}` }, el("div", {}, content()), actions.map(button));
+    banners.push({ key, make });
   };
-  if (!isConnected) add("bad", "The session has ended.", "The recording still plays. To go on, run gossiper play --web again, and open its new address.");
+  byId("save").hidden = !isConnected;
+  if (!isConnected) add("bad", "The session has ended.", "The recording still plays, but can’t be saved any more. To go on, run gossiper play --web again, and open its new address.");
   if (trace && trace === opened) {
-    const { mark, title } = opened.head;
+    const { mark, title, followed } = opened.head;
     const marked = (mark?.messages ?? []).map((id) => opened.byId.get(id)).filter(Boolean).slice(-4).reverse();
-    add(
-      mark ? "bad" : "", mark?.rule ?? "A saved session", [mark?.detail, title && `(${title})`, status.no_replay && "To replay it, add the program to your command."].filter(Boolean).join(" "),
+    const [rule, detail] = [mark?.rule ?? (followed ? "A saved run" : "A saved session"), mark?.detail ?? ""];
+    const about = [title && `${title}.`, status.no_replay && "To replay it, add the program to your command."].filter(Boolean).join(" ");
+    const content = () => [followed ? folded(rule, detail) : [el("strong", {}, rule), " ", detail], el("div", { class: "about" }, about)];
+    addWith(mark ? "bad" : "", `${rule} ${detail} ${about}`, content, [
       ...marked.map((it) => [`${it.from} → ${it.to} ${short(it.kind, 20)}`, () => reveal(it)]),
       ...(status.no_replay ? [] : [["Replay on the live cluster", () => send("replay")]]),
       ["Live cluster", goLive],
-    );
+    ]);
   } else if (opened) add("", "This is the live cluster.", "A replay may differ from the recording.", ["Back to the recording", showOpened]);
   if (status.changed) add("", `${status.changed} has changed.`, "The nodes still run the old program.", ["Restart with it", () => send("restart")]);
   sync(byId("banners"), banners);
@@ -82,7 +93,7 @@ function showStrip() {
     key: `${trace.values.get(value).index} ${value}`,
     make: () => tinted(el("button", { type: "button", onclick: () => change({ value }) }, el("b"), el("span")), value),
     update: (button) => {
-      const holders = trace.nodes.filter((node) => node.has(value, t)).length;
+      const holders = tally(trace.nodes.map((node) => [node, value]));
       setText(button.lastChild, value === focus ? `at ${holders} of ${count(trace.nodes.length, "node")}` : `${holders}/${trace.nodes.length}`);
       setText(button.firstChild, value === focus ? spelled(value, 12) : trace.label(value));
       button.classList.toggle("guilty", value === trace.guilty);
@@ -114,6 +125,7 @@ function showCaption() {
   if (performance.now() < error?.until) [kind, text] = ["error", short(error.text, 300)];
   else if (isLive && cutFrom) text = `Now click the node to cut off from ${cutFrom}.`;
   else if (note && !(isLive && note.at <= actedAt && actedAt <= t)) [kind, text] = ["note", note.text];
+  else if (!isLive && !state.isPlaying && t === 0) text = "Press Play to watch the recording.";
   else if (isLive && status.starting) text = "The nodes are starting…";
   else if (isLive && trace.network(t).hold) {
     const why = status.why_real ? `: the program runs in real time, because ${status.why_real}` : "";
@@ -149,7 +161,7 @@ function rosterItems() {
     update: ({ children: [, values, aside, line] }) => {
       const [life, crash] = [node.life(t), node.crash(t)];
       sync(values, life.up ? valueItems(node, 4) : [textItem("down", "span", { class: "bad" }, life.status ?? "down")]);
-      setText(aside, [life.up && trace.silence(node, t), `sent ${countUntil(node.sent, t)}`].filter(Boolean).join(", "));
+      setText(aside, [life.up && trace.silence(node, t), !trace.isPartial && `sent ${countUntil(node.sent, t)}`].filter(Boolean).join(", "));
       setText(line, short(crash ? errorOf(crash) : (latest(node.stderr, t)?.line ?? ""), 200));
       line.className = crash ? "line bad" : "line";
     },

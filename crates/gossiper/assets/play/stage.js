@@ -4,6 +4,7 @@ import { distance, layout } from "./layout.js";
 import { isHeld, progress } from "./model.js";
 import { ROLES, arrowhead, circle, cross, fill, marker, prepare, route, short, stroke, toneOf, trail, write } from "./paint.js";
 import { focusedValue, state } from "./state.js";
+import { tally } from "./view.js";
 
 /** The ring around a node has a segment for each of this many values. */
 const RING_VALUES = 6;
@@ -121,10 +122,12 @@ function drawNode(pen, node, values, focus) {
   fill(pen, "panel");
   circle(pen, at, radius);
   const silence = life.up && trace.silence(node, t);
-  pen.globalAlpha = silence && has ? 0.35 : 1;
-  fill(pen, has ? toneOf(trace, focus) : life.up && !silence ? "panel" : "grid");
+  const mayHave = node.mayHave(focus, t);
+  pen.globalAlpha = mayHave ? 0.2 : silence && has ? 0.35 : 1;
+  fill(pen, has || mayHave ? toneOf(trace, focus) : life.up && !silence ? "panel" : "grid");
   pen.globalAlpha = 1;
   if (silence) stroke(pen, "bad", 2, [5, 6]);
+  else if (mayHave) stroke(pen, toneOf(trace, focus), 2, [1, 4]);
   else if (!has) stroke(pen, life.up ? "text-2" : "type-7", life.up ? 2 : 1.5, life.up ? [] : [3, 5]);
   if (!life.up) {
     pen.globalAlpha = 0.45;
@@ -138,7 +141,8 @@ function drawNode(pen, node, values, focus) {
     const angle = (place) => (2 * Math.PI * place) / ring.length - Math.PI / 2;
     pen.beginPath();
     pen.arc(at.x, at.y, scene.radius * 0.94, angle(index) + 0.07, angle(index + 1) - 0.07);
-    stroke(pen, node.has(value, t) ? toneOf(trace, value) : "line", scene.radius * 0.17);
+    const isOpen = node.mayHave(value, t);
+    stroke(pen, isOpen || node.has(value, t) ? toneOf(trace, value) : "line", scene.radius * 0.17, isOpen ? [2, 3] : []);
   }
   pen.lineCap = "round";
   if (node.crash(t) || life.status) {
@@ -149,9 +153,10 @@ function drawNode(pen, node, values, focus) {
     fill(pen, "bad");
     write(pen, "!", badge, big * 1.4, "panel", 800);
   }
-  if (trace.nodes.length > 12 || (life.up && !silence && values.length < 2)) return;
-  const own = values.filter((value) => node.has(value, t));
-  const list = own.length > 4 ? `${own.length} values` : own.map((value) => trace.label(value)).join(" ");
+  if (trace.nodes.length > 12 || (life.up && !silence && !mayHave && values.length < 2)) return;
+  const own = values.filter((value) => node.has(value, t) || node.mayHave(value, t));
+  const label = (value) => `${trace.label(value)}${node.mayHave(value, t) ? "?" : ""}`;
+  const list = own.length > 4 ? `${tally(own.map((value) => [node, value]))} values` : own.map(label).join(" ");
   const text = life.up ? silence || list : (life.status ?? "down");
   if (text) pill(pen, text, { x: at.x, y: at.y + scene.radius + 15 }, life.up && !silence ? "text" : "bad", "panel");
 }

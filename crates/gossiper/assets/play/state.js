@@ -75,11 +75,11 @@ export function goLive() {
 /** Shows the opened recording at the message that breaks its rule. */
 export function showOpened() {
   const { head, byId, now } = state.opened;
-  Object.assign(state, { trace: state.opened, selection: undefined, value: undefined, tab: "roster" });
+  state.opened.guilty = state.opened.guiltyValue();
+  Object.assign(state, { trace: state.opened, selection: undefined, value: state.opened.guilty, tab: "roster" });
   const marked = byId.get(head.mark?.messages.at(-1));
   if (marked) reveal(marked);
   else seek(head.mark ? now : 0);
-  state.opened.guilty = state.opened.guiltyValue();
   change({ value: state.opened.guilty ?? state.value });
 }
 

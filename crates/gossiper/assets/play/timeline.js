@@ -16,7 +16,7 @@ const SIGNS = { back: "M6 5v14M18 5l-9 7l9 7z", forward: "M18 5v14M6 5l9 7l-9 7z
 const canvas = byId("lanes");
 const range = { from: 0, span: SPAN, isDragged: false };
 
-const laneHeight = () => Math.max(2, Math.min(14, Math.floor(100 / state.trace.nodes.length)));
+const laneHeight = () => Math.max(2, Math.min(14, Math.floor((innerHeight <= 760 && state.trace.nodes.length > 12 ? 50 : 100) / state.trace.nodes.length)));
 
 export function drawTimeline(wall) {
   const { trace, t } = state;
@@ -46,6 +46,7 @@ export function drawTimeline(wall) {
     };
     band(from, until, faint("type-7", 0.1));
     for (const it of node.values.get(value) ?? []) band(it.at, it.until, faint(toneOf(trace, value), 0.25));
+    for (const it of node.unknown.get(value) ?? []) band(it.at, it.until, faint(toneOf(trace, value), 0.09));
     node.lives.forEach((life, index) => life.up || band(life.at, node.lives[index + 1]?.at ?? until, faint("type-7", 0.55)));
     let last = "";
     for (let index = countUntil(node.sent, from); node.sent[index]?.at <= until; index++) {
@@ -127,6 +128,7 @@ export function startTimeline() {
     byId("now").setAttribute("aria-pressed", isFollowing);
     const behind = `${((trace.now - t) / 1000).toFixed(1)} s behind the nodes`;
     let text = "A tick is a sent message. A lane is colored while its node has the value, and gray while it is down.";
+    if (trace.nodes.some((node) => node.unknown.has(focusedValue()))) text += " It is pale where the run doesn’t show whether the node has the value.";
     if (trace === state.live && !isFollowing) text = `This is the recording, ${behind}. No process is rewound; a click acts in the present.`;
     else if (trace === state.live && trace.now - t > 600) text = `Slow motion: the picture is ${behind}, and skips ahead when nothing changes. A tick is a sent message.`;
     setText(byId("lag"), text);

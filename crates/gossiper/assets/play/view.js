@@ -46,18 +46,29 @@ export function tinted(element, value) {
   return element;
 }
 
-/** Items for `sync`: the newest values, each as the node has or lacks it. */
+/** In how many pairs of a node and a value the node has that value: "3", or "3–5" if the recording leaves some open. */
+export function tally(pairs) {
+  const certain = pairs.filter(([node, value]) => node.has(value, state.t)).length;
+  const open = pairs.filter(([node, value]) => node.mayHave(value, state.t)).length;
+  return open > 0 ? `${certain}–${certain + open}` : `${certain}`;
+}
+
+/** Items for `sync`: the newest values, each as the node has it, lacks it, or may have it. */
 export function valueItems(node, most) {
   const values = state.trace.valuesAt(state.t);
   const { guilty } = state.trace;
   const shown = values.slice(0, -most).includes(guilty) ? [guilty, ...values.slice(1 - most)] : values.slice(-most);
   const chips = shown.map((value) => {
+    if (node.mayHave(value, state.t)) {
+      const props = { class: "value unknown", role: "img", "aria-label": `may have ${value}`, title: `The run doesn’t show whether ${node.name} has ${value}` };
+      return { key: `unknown ${value}`, make: () => tinted(el("span", props, `${state.trace.label(value)}?`), value) };
+    }
     const has = Boolean(node.has(value, state.t));
     const props = has ? { class: "value" } : { class: "value lacking", role: "img", "aria-label": `lacks ${value}` };
     return { key: `${has} ${value}`, make: () => tinted(el("span", { ...props, title: value }, state.trace.label(value)), value) };
   });
   if (values.length <= most) return chips;
-  const own = values.filter((value) => node.has(value, state.t)).length;
+  const own = tally(values.map((value) => [node, value]));
   return [textItem("count", "span", { class: "aside" }, `${own} of ${values.length}: … `), ...chips];
 }
 

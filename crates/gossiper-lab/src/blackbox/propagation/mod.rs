@@ -228,6 +228,16 @@ impl Propagation {
         self.arrivals.iter().map(move |seen| of(seen, value))
     }
 
+    /// When a node was first seen to have the value since its last start.
+    pub(crate) fn arrival(&self, node: u32, value: u32) -> Option<Instant> {
+        of(&self.arrivals[node as usize], value)
+    }
+
+    /// The number of values up to the highest one whose broadcast has arrived.
+    pub(crate) fn values(&self) -> usize {
+        self.origins.len()
+    }
+
     /// Whether the node is neither down nor paused at the end of the run.
     pub fn is_live_at_end(&self, node: u32) -> bool {
         self.conditions.is_live_at_end(node)

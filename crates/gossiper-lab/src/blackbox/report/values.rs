@@ -1,9 +1,11 @@
 //! How each broadcast value spread, from `values.jsonl`.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use crate::recording::Loss;
 use crate::verdict::Fate;
 
 use super::ReportError;
@@ -30,6 +32,7 @@ struct Line {
     ideal_ms: Option<f64>,
     excess_ms: Option<f64>,
     arrivals_ms: Vec<Option<f64>>,
+    losses: Option<Vec<Loss>>,
     #[serde(default)]
     is_example: bool,
 }
@@ -47,9 +50,9 @@ pub(super) struct Value {
     pub(super) propagation_ms: Option<f64>,
     ideal_ms: Option<f64>,
     excess_ms: Option<f64>,
-    /// The number of live nodes that had it.
+    /// The number of live nodes that have it at the end.
     reached: u32,
-    /// The indices of the first live nodes that never had it.
+    /// The indices of the first live nodes that lack it at the end.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     lacking: Vec<u32>,
     /// The index of the last node that got it, and when.
@@ -70,7 +73,7 @@ pub(super) struct Values {
     median: Option<u32>,
     /// For each node, whether it is live at the end.
     live: Vec<bool>,
-    /// The number of values that some live node never had.
+    /// The number of values that some live node lacks at the end.
     incomplete: usize,
     /// For each node, how many values it lacks; 0 if it isn't live.
     lacked: Vec<u32>,
@@ -98,6 +101,8 @@ pub(super) struct Arrivals {
     /// By node, in microseconds after `at_ms`.
     after_us: Vec<Option<i64>>,
     at_ms: f64,
+    /// The last loss of each node that has listed the value, and lacks it at the end.
+    losses: Vec<Loss>,
 }
 
 impl Values {
@@ -197,6 +202,7 @@ impl Values {
                 value: line.value,
                 at_ms: rounded(line.arrived_ms),
                 after_us: line.arrivals_ms.iter().map(|at_ms| at_ms.map(after_us)).collect(),
+                losses: line.last_losses(),
             });
         }
         Ok(arrivals)
@@ -204,6 +210,14 @@ impl Values {
 }
 
 impl Line {
+    fn last_losses(&self) -> Vec<Loss> {
+        let is_final = |loss: &&Loss| self.arrivals_ms.get(loss.node as usize) == Some(&None);
+        let listed = self.losses.iter().flatten().filter(|loss| loss.from_ms.is_some());
+        let losses = listed.filter(is_final);
+        let by_node: BTreeMap<u32, &Loss> = losses.map(|loss| (loss.node, loss)).collect();
+        by_node.into_values().cloned().collect()
+    }
+
     /// The value, with its arrivals counted.
     fn counted(&self, node: u32, live: &[bool], delays: &mut Delays, lacked: &mut [u32]) -> Value {
         let mut last: Option<(u32, f64)> = None;

@@ -40,6 +40,13 @@ pub(super) struct Request {
     deadline: Instant,
 }
 
+impl Request {
+    /// When the request was sent, unless its client has [waited on](Clients::wait_on).
+    pub(super) fn sent(&self) -> Instant {
+        Instant(self.deadline.0.saturating_sub(self.asked.timeout().as_nanos() as u64))
+    }
+}
+
 /// The request that an answer belongs to.
 #[derive(Debug)]
 pub(super) enum Answered {

@@ -60,6 +60,7 @@ impl Run {
             }
             match change {
                 Change::Kill(node) => {
+                    self.losses.on_kill(node, at, &self.propagation);
                     self.propagation.kill(node as u32, at);
                     self.probes.on_killed(node);
                     self.dialect.evidence.forget(node);

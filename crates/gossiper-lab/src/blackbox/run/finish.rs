@@ -308,6 +308,7 @@ impl Run {
                 ideal_ms: spread.ideal_ms,
                 excess_ms: spread.excess_ms(),
                 arrivals_ms: arrivals.map(|at| at.map(|at| ms(at.0))).collect(),
+                losses: self.losses.of(spread.value),
             }
         };
         spreads.iter().map(line).collect()
@@ -315,6 +316,6 @@ impl Run {
 }
 
 /// Nanoseconds in ms, cut to µs to keep the files short.
-fn ms(ns: u64) -> f64 {
+pub(super) fn ms(ns: u64) -> f64 {
     (ns / 1000) as f64 / 1000.0
 }

@@ -32,6 +32,7 @@ mod id;
 mod journal;
 mod kills;
 mod limits;
+mod losses;
 mod machine;
 mod message;
 mod missing;
@@ -66,6 +67,7 @@ pub(crate) use self::explain::EVIDENCE_FILE;
 use self::explain::Transcript;
 use self::flow::Flow;
 use self::journal::Journal;
+use self::losses::Losses;
 use self::machine::Machine;
 use self::message::{Kinds, Message};
 pub use self::phases::Phase;
@@ -165,6 +167,7 @@ pub struct Run {
     probes: Probes,
     history: History,
     propagation: Propagation,
+    losses: Losses,
     misconducts: Misconducts,
     journal: Journal,
     transcript: Transcript,
@@ -234,6 +237,7 @@ impl Run {
                 nodes as u32,
                 config.mean_latency(1.0, 0.0),
             )),
+            losses: Losses::new(nodes),
             misconducts: Misconducts::default(),
             journal: Journal::new(config.nodes.clone(), journal),
             transcript: Transcript::new(nodes),

@@ -76,7 +76,7 @@ impl Run {
                 self.silences.forgive(node);
                 // The operation has failed, but the node has these values.
                 if let Ok(Answer::Values(values)) = answer_of(Ask::Read, parsed) {
-                    self.on_values(node, false, &values);
+                    self.on_values(node, None, &values);
                 }
                 return;
             }
@@ -89,13 +89,14 @@ impl Run {
         self.silences.on_answer(node, is_broadcast);
         match request.asked {
             Asked::Init | Asked::Topology => self.on_set_up(request, parsed),
-            Asked::Probe => self.on_probed(node, parsed),
+            Asked::Probe => self.on_probed(request, parsed),
             Asked::Optional => {}
-            Asked::Operation(worker, ask) => self.on_completed(node, worker, ask, parsed),
+            Asked::Operation(worker, ask) => self.on_completed(request, worker, ask, parsed),
         }
     }
 
-    fn on_completed(&mut self, node: usize, worker: usize, ask: Ask, parsed: &Parsed<'_>) {
+    fn on_completed(&mut self, request: Request, worker: usize, ask: Ask, parsed: &Parsed<'_>) {
+        let node = request.node;
         if parsed.kind == "error" {
             self.errors.note(node, message::request_of(ask).0, parsed.body);
             let is_definite = message::is_definite_error(parsed.body);
@@ -108,7 +109,7 @@ impl Run {
                 let at = self.since_start(self.now);
                 let read = self.history.complete_read(at, worker as u32, &values);
                 self.accept(read);
-                self.on_values(node, false, &values);
+                self.on_values(node, Some(request), &values);
             }
             Ok(Answer::Id(id)) => {
                 self.set_free(worker);
@@ -141,19 +142,22 @@ impl Run {
         self.accept(completed);
     }
 
-    pub(super) fn on_probed(&mut self, node: usize, parsed: &Parsed<'_>) {
+    fn on_probed(&mut self, request: Request, parsed: &Parsed<'_>) {
+        let node = request.node;
         // If the answer is invalid, the clients' own reads will show it.
         let mut has_values = false;
         // A value that is newer than the node's final read would seem to be forgotten.
         let is_outdated = self.phase == Phase::Final && node < self.config.concurrency;
         if !is_outdated && let Ok(Answer::Values(values)) = answer_of(Ask::Read, parsed) {
-            self.on_values(node, true, &values);
+            self.on_values(node, Some(request), &values);
             has_values = !values.is_empty();
         }
         self.probes.on_answered(node, self.now, has_values);
     }
 
-    pub(super) fn on_values(&mut self, node: usize, is_probe: bool, values: &[i64]) {
+    /// A node has listed its values. `request` is `None` if the request has timed out.
+    fn on_values(&mut self, node: usize, request: Option<Request>, values: &[i64]) {
+        let is_probe = request.is_some_and(|request| request.asked == Asked::Probe);
         self.transcript.on_read(node, self.now, values, self.history.broadcasts());
         let mut found = Vec::new();
         self.probes.on_values(node, self.now, is_probe, values, &mut found);
@@ -161,6 +165,9 @@ impl Run {
             let at = self.since_start(at);
             self.propagation.known(node as u32, &[i64::from(value)], at);
         }
+        let asked = request.map_or(Instant::START, |request| self.since_start(request.sent()));
+        let times = (asked, self.since_start(self.now));
+        self.losses.on_answer(node, times, values, &self.propagation);
     }
 
     pub(super) fn on_expired(&mut self, request: Request) {

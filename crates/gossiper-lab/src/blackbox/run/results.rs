@@ -13,6 +13,7 @@ use crate::challenge::{Challenge, Outcome};
 use crate::fault::FaultPlan;
 use crate::figures::{Figures, Ops, Quantiles};
 use crate::history::History;
+use crate::recording::Loss;
 use crate::testbed::Clock;
 use crate::verdict::Fate;
 
@@ -47,7 +48,7 @@ pub struct Results {
     pub figures: Figures,
     /// A sentence for each problem and remark, the cause first.
     pub reasons: Vec<String>,
-    /// Values that never reached some live node, as far as known.
+    /// Values that some live node lacks at the end, as far as known.
     pub incomplete: u64,
     /// The challenge's limits, with the figures.
     pub challenge: Option<Outcome>,
@@ -217,9 +218,11 @@ pub struct ValueLine {
     pub ideal_ms: Option<f64>,
     /// The difference of the two.
     pub excess_ms: Option<f64>,
-    /// When each node was first seen to have it, since the start of the main phase. Null for a node
-    /// that lost it when it was killed.
+    /// When each node was first seen to have it after that node's last start, since the start of the
+    /// main phase. Null for a node that lacks it at the end.
     pub arrivals_ms: Vec<Option<f64>>,
+    /// The times in which a node had the value before it lost the value; null if the run had too many.
+    pub losses: Option<Vec<Loss>>,
 }
 
 /// A line as the file has it.

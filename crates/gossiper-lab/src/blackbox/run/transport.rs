@@ -182,6 +182,7 @@ impl Run {
             if !self.flow.on_broadcast(value, node, at, record) {
                 self.transcript.end(at);
             }
+            self.losses.on_broadcast(node, value, self.since_start(at));
             self.propagation.broadcast(value, node as u32, self.since_start(at));
         }
         let line = self.line(*id, *from, node, message);

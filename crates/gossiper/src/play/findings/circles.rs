@@ -36,7 +36,7 @@ pub(super) fn circling(it: &Moment<'_>) -> Vec<Finding> {
         let (from, to, times) = (it.name(all[0].from), it.name(all[0].to), all.len());
         let text = format!(
             "{} keeps being sent: {from} has pushed it to {to} at least {times} times, although \
-             {to} has it.",
+             {to} has received it.",
             it.shown(all[0].values[0])
         );
         Finding::new(Tone::Bad, text).about(all[1])

@@ -71,6 +71,8 @@ pub(super) struct Node {
     pub(super) lives: Timeline<Life>,
     pub(super) pauses: Timeline<bool>,
     pub(super) holdings: BTreeMap<usize, Timeline<Holding>>,
+    /// For each value, the beginnings and the ends of the times in which the trace doesn't show whether the node has it.
+    pub(super) unknown: BTreeMap<usize, Timeline<f64>>,
     /// For each value that the node doesn't list yet, the senders that have brought it.
     arrivals: BTreeMap<usize, Timeline<usize>>,
     pub(super) errors: Timeline<String>,
@@ -100,6 +102,12 @@ impl Node {
     pub(super) fn has(&self, value: usize, t: f64) -> bool {
         self.holding(value, t).is_some()
     }
+
+    /// Whether it is certain that the node lacks the value.
+    pub(super) fn lacks(&self, value: usize, t: f64) -> bool {
+        let unknown = self.unknown.get(&value).and_then(|all| latest(all, t));
+        !self.has(value, t) && unknown.is_none_or(|(_, until)| *until <= t)
+    }
 }
 
 #[derive(Debug)]
@@ -108,6 +116,8 @@ pub(super) struct Value {
     pub(super) at: f64,
     /// Whether a message has carried it before any node listed it.
     pub(super) is_given: bool,
+    /// When a client first sent it; infinite if none has.
+    pub(super) broadcast_at: f64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -119,6 +129,8 @@ pub(super) struct Network {
 #[derive(Debug, Default)]
 pub(in crate::play) struct History {
     pub(super) is_own: bool,
+    /// Whether an entry with a node's new value has the time of that value's arrival.
+    is_dated: bool,
     pub(super) nodes: Vec<Node>,
     /// In the order of their appearance.
     pub(super) values: Vec<Value>,
@@ -148,6 +160,7 @@ impl History {
         };
         Self {
             is_own: head.is_own(),
+            is_dated: head.followed.is_some(),
             nodes: head.nodes.iter().map(node).collect(),
             ..Self::default()
         }
@@ -188,6 +201,15 @@ impl History {
             (Event::Delivered { id }, Some(meaning)) => self.on_end(at, *id, Some(meaning)),
             (Event::Dropped { id, .. }, _) => self.on_end(at, *id, None),
             (Event::Values { node, gained, lost }, _) => self.on_values(at, node, gained, lost),
+            (Event::Unknown { node, values, until }, _) => {
+                let until = until.map_or(f64::INFINITY, |until| self.time(until));
+                for text in values {
+                    let value = self.value(text, at, false);
+                    for node in self.named(node) {
+                        node.unknown.entry(value).or_default().push((at, until));
+                    }
+                }
+            }
             (Event::Started { node }, _) => self.on_life(at, node, Life::Up),
             (Event::Killed { node }, _) => self.on_life(at, node, Life::Killed),
             (Event::Ended { node, status }, _) => {
@@ -235,7 +257,12 @@ impl History {
     fn value(&mut self, text: &str, at: f64, is_given: bool) -> usize {
         self.value_places.get(text).copied().unwrap_or_else(|| {
             self.value_places.insert(text.into(), self.values.len());
-            self.values.push(Value { text: text.into(), at, is_given });
+            self.values.push(Value {
+                text: text.into(),
+                at,
+                is_given,
+                broadcast_at: f64::INFINITY,
+            });
             self.values.len() - 1
         })
     }
@@ -269,6 +296,9 @@ impl History {
             wants_reply: asks.is_some(),
             reply: None,
         };
+        for &value in message.values.iter().filter(|_| message.from == CLIENT) {
+            self.values[value].broadcast_at = self.values[value].broadcast_at.min(at);
+        }
         self.message_places.insert(id, self.messages.len());
         self.messages.push(message);
     }
@@ -293,6 +323,7 @@ impl History {
         let is_given = self.messages.is_empty();
         let [gained, lost]: [Vec<usize>; 2] = [gained, lost]
             .map(|texts| texts.iter().map(|it| self.value(it, at, is_given)).collect());
+        let is_dated = self.is_dated;
         let Some(node) = self.named(name).next() else { return };
         for value in lost {
             let last = node.holdings.get_mut(&value).and_then(|all| all.last_mut());
@@ -305,10 +336,12 @@ impl History {
                 continue;
             }
             let arrivals = node.arrivals.remove(&value).unwrap_or_default();
-            let recent = arrivals.iter().find(|(arrived, _)| at - arrived < READ_DELAY);
+            let delay_max = if is_dated { 0.0 } else { READ_DELAY };
+            let recent = arrivals.iter().find(|(arrived, _)| at - arrived <= delay_max);
             let all = node.holdings.entry(value).or_default();
             let since = recent.map_or(at, |it| it.0).max(all.last().map_or(0.0, |it| it.1.until));
-            let source = recent.or(arrivals.last()).map(|(_, sender)| *sender);
+            let source =
+                recent.or(arrivals.last().filter(|_| !is_dated)).map(|(_, sender)| *sender);
             all.push((since, Holding { until: f64::INFINITY, source, is_forgotten: false }));
         }
     }

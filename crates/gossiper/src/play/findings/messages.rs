@@ -134,7 +134,7 @@ fn skipped_by(it: &Moment<'_>, forwards: &[&Message]) -> Option<Finding> {
     let is_skipped = |&near: &usize| {
         let serves = |one: &Message| (one.from, one.to, one.route) == (from, near, Route::Tree);
         it.nodes[near].runs(at, at)
-            && !it.nodes[near].has(value, at)
+            && it.nodes[near].lacks(value, at)
             && forwards.iter().all(|push| push.to != near)
             && !carriers().any(|one| serves(one) || is_source(one) && one.from == near)
     };
@@ -177,7 +177,11 @@ pub(super) fn rounds(it: &Moment<'_>) -> Vec<Finding> {
         }
         let peers: BTreeSet<usize> = own.iter().map(|one| one.to).collect();
         // By chance, a sound node does this less than once in a thousand times.
-        if count > 10 && peers.len() <= own.len().div_ceil(count).min((it.nodes.len() - 1) / 2) {
+        let has_few_peers =
+            count > 10 && peers.len() <= own.len().div_ceil(count).min((it.nodes.len() - 1) / 2);
+        // A node may well send its batches only along the topology.
+        let follows_links = peers.iter().all(|peer| node.neighbors.contains(peer));
+        if has_few_peers && !follows_links && !it.history.has_gaps {
             let text = format!("All {count} rounds of {} went to {}.", node.name, it.names(peers));
             loyal.get_or_insert(Finding::new(Tone::Odd, text).at(node));
         }

@@ -28,10 +28,11 @@ const VALUE_CHARS_MAX: usize = 24;
 
 /// The name of each rule, whether the prompt prints its findings unasked, and the rule. The prompt
 /// reports crashes and the spread of values in other ways. A traceback may explain all the rest,
-/// so it comes first.
+/// so it comes first. A missing value is next, because it is what fails a run.
 const RULES: [(&str, bool, Rule); 13] = [
     ("crashes", false, nodes::crashes),
     ("flood", true, nodes::flood),
+    ("missing", false, values::missing),
     ("circling", true, circles::circling),
     ("changed", true, values::changed),
     ("unanswered", true, messages::unanswered),
@@ -39,7 +40,6 @@ const RULES: [(&str, bool, Rule); 13] = [
     ("skipped", true, messages::skipped_neighbors),
     ("rounds", true, messages::rounds),
     ("detours", true, messages::detours),
-    ("missing", false, values::missing),
     ("topology", false, nodes::topology),
     ("spread", false, values::spread),
     ("pending", false, values::pending),

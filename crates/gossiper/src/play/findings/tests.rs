@@ -90,8 +90,8 @@ fn a_restart_loses_what_a_bypass_has_brought() {
         .gain(1100, "n3")
         .add(1500, Event::Killed { node: "n3".into() })
         .add(2000, Event::Started { node: "n3".into() });
-    let text = "42 is missing at n3 after 6 s. No message has carried it there since the restart. \
-                No node has sent anything for 5 s.";
+    let text = "42 is missing at n3 after 6 s. n3 had it until it was killed. No message has \
+                carried it there since the restart. No node has sent anything for 5 s.";
     assert_eq!(trace.findings(6000), [text]);
 }
 

@@ -3,7 +3,7 @@
 use gossiper_lab::recording::Route;
 use gossiper_lab::text::counted;
 
-use super::history::{Message, Node};
+use super::history::{Life, Message, Node, latest};
 use super::{Finding, Moment, REPLY_TIME, Tone};
 
 /// A value that takes longer than this, beyond four latencies, stands out. In ms.
@@ -23,7 +23,8 @@ pub(super) fn changed(it: &Moment<'_>) -> Vec<Finding> {
                 format!("{} listed {}, and later didn’t.", it.names(forgetful), it.shown(value));
             found.push(Finding::new(Tone::Bad, text).at(&it.nodes[first]));
         }
-        let inventors = it.nodes_where(|node| !known.is_given && node.has(value, it.t));
+        let is_invented = !known.is_given && it.t < known.broadcast_at;
+        let inventors = it.nodes_where(|node| is_invented && node.has(value, it.t));
         if let Some(&first) = inventors.first() {
             let (value, nodes) = (it.shown(value), it.names(inventors));
             let text = format!("Nobody has broadcast {value}, but it is listed by {nodes}.");
@@ -39,7 +40,7 @@ fn late(it: &Moment<'_>, value: usize) -> Vec<usize> {
     let (network, known) = (it.history.network(it.t), &it.history.values[value]);
     let since = it.t - SPREAD_TIME - 4.0 * network.latency;
     let is_due = known.is_given && known.at <= since && !network.is_holding;
-    it.nodes_where(|node| is_due && node.runs(since, it.t) && !node.has(value, it.t))
+    it.nodes_where(|node| is_due && node.runs(since, it.t) && node.lacks(value, it.t))
 }
 
 pub(super) fn missing(it: &Moment<'_>) -> Vec<Finding> {
@@ -47,7 +48,7 @@ pub(super) fn missing(it: &Moment<'_>) -> Vec<Finding> {
     let all = it.focus.into_iter().chain(others).map(|value| (value, late(it, value)));
     let findings =
         all.filter(|(_, nodes)| !nodes.is_empty()).take(NAMED_MAX).map(|(value, nodes)| {
-            let why = explain(it, value, &nodes);
+            let (why, lost) = (explain(it, value, &nodes), lost_in_kills(it, value, &nodes));
             let quiet = match it.messages.iter().rfind(|one| one.route != Route::Client) {
                 _ if it.history.has_gaps => String::new(),
                 None => " No node has sent anything.".into(),
@@ -56,13 +57,29 @@ pub(super) fn missing(it: &Moment<'_>) -> Vec<Finding> {
             };
             let (nodes, age) = (it.names(nodes), it.since(it.history.values[value].at));
             let text = format!(
-                "{} is missing at {nodes} after {age}. {}{quiet}",
+                "{} is missing at {nodes} after {age}. {lost}{}{quiet}",
                 it.shown(value),
                 why.text
             );
             Finding { text, ..why }
         });
     findings.collect()
+}
+
+/// A sentence about those of the nodes that had the value until a kill; empty if there are none.
+fn lost_in_kills(it: &Moment<'_>, value: usize, nodes: &[usize]) -> String {
+    let had_it = |node: &usize| {
+        let last = it.nodes[*node].holdings.get(&value).and_then(|all| latest(all, it.t));
+        last.is_some_and(|(_, holding)| {
+            it.nodes[*node].life(holding.until) == &(holding.until, Life::Killed)
+        })
+    };
+    let killed: Vec<usize> = nodes.iter().copied().filter(had_it).collect();
+    match killed.len() {
+        0 => String::new(),
+        1 => format!("{} had it until it was killed. ", it.names(killed)),
+        _ => format!("{} had it until they were killed. ", it.names(killed)),
+    }
 }
 
 /// Why these nodes lack a value.
@@ -127,11 +144,18 @@ pub(super) fn spread(it: &Moment<'_>) -> Vec<Finding> {
             0 => String::new(),
             count => format!(", including {}", counted(count, "duplicate")),
         };
-    let mut text = format!(
-        "{} reached every running node in {seconds:.2} s. It has been sent in {} so far{duplicates}.",
-        it.shown(value),
-        counted(sent().count(), "message"),
-    );
+    let is_timed = it.nodes.iter().all(|node| {
+        node.unknown.get(&value).and_then(|all| all.first()).is_none_or(|(at, _)| first <= *at)
+    });
+    if !is_timed {
+        let text = format!("{} has reached every running node.", it.shown(value));
+        return vec![Finding::new(Tone::Plain, text)];
+    }
+    let mut text = format!("{} reached every running node in {seconds:.2} s.", it.shown(value));
+    if !it.history.has_gaps {
+        let messages = counted(sent().count(), "message");
+        text += &format!(" It has been sent in {messages} so far{duplicates}.");
+    }
     let restarted = it.nodes_where(|node| node.runs(it.t, it.t) && node.life(it.t).0 > first);
     if !restarted.is_empty() {
         text += &format!(" {} restarted later, and caught up.", it.names(restarted));
@@ -144,7 +168,7 @@ pub(super) fn pending(it: &Moment<'_>) -> Vec<Finding> {
     let Some(value) = it.focus.filter(|&value| it.history.values[value].is_given) else {
         return Vec::new();
     };
-    let lacks = |node: &Node| node.runs(it.t, it.t) && !node.has(value, it.t);
+    let lacks = |node: &Node| node.runs(it.t, it.t) && node.lacks(value, it.t);
     let (mut nodes, late) = (it.nodes_where(lacks), late(it, value));
     nodes.retain(|node| !late.contains(node));
     if nodes.is_empty() {

@@ -71,3 +71,17 @@ fn a_restarted_node_that_does_not_answer_topology_ends_the_run() {
     let reasons = cluster.finish().0.reasons;
     assert!(reasons[0].contains("n1 did not answer `topology` within 5 s"), "{reasons:?}");
 }
+
+#[test]
+fn a_value_keeps_the_time_in_which_a_killed_node_had_it() {
+    let (_, files, _) = play(RunConfig { faults: plan(2, KILL), ..config(2) }, straight);
+    let early: Vec<_> = files.values.iter().filter(|line| line.arrived_ms < 700.0).collect();
+    assert!(early.len() > 2);
+    for line in early {
+        let [loss] = line.losses.as_deref().unwrap() else { panic!("{line:?}") };
+        let from_ms = line.arrived_ms + if line.node == "n1" { 0.0 } else { 100.0 };
+        assert!((loss.from_ms.unwrap() - from_ms).abs() < 0.01, "{line:?}");
+        assert_eq!((loss.node, loss.until_ms, loss.killed), (1, 1000.0, true));
+        assert_eq!(line.arrivals_ms[1], None);
+    }
+}
