@@ -219,3 +219,14 @@ def test_a_saved_run_is_listed_and_its_faults_can_be_planned_again(new):
     report = f"broadcast/{run.name}/report.html"
     assert report in fetch(url).decode()
     assert fetch(f"{url}/{report}") == (run / "report.html").read_bytes()
+
+
+def test_the_page_of_a_saved_run_ends_with_the_values_of_its_results(new):
+    run = new.folder / "store/latest"
+    url = address_from(new.start("gossiper", "play", "--web", f"--recording={run}"))
+    [opened] = json.loads(fetch(f"{url}opened"))
+    changes = [it for it in opened["entries"] if it["event"] == "values"]
+    for node in json.loads((run / "results.json").read_text())["nodes"]:
+        gained = [value for it in changes if it["node"] == node["node"] for value in it["gained"]]
+        assert len(gained) == node["values"] > 0
+    assert not any(it["lost"] for it in changes)
