@@ -77,7 +77,7 @@ pub struct Node {
     pub(crate) unmeasured_suspects: u32,
     /// When the pacer's credit is full again.
     pub(crate) paced_until: Instant,
-    /// On a part of a given tree, the peers that have a value or that the node has sent it to directly.
+    /// On a given tree, the peers that a bypass leaves out, because they have a value or get it already.
     pub(crate) holders: Notes,
     /// On a given tree, the neighbors behind which another node has delivered a value.
     pub(crate) served: Notes,

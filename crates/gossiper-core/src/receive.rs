@@ -161,8 +161,12 @@ impl Node {
             link.on_holder(value);
         }
         self.note_holder(value, from);
-        if delivery.via == Via::Tree && from != NodeId::GUEST && self.overlay.is_direct(from) {
-            self.on_direct_delivery(value, from);
+        if from != NodeId::GUEST && self.overlay.is_direct(from) {
+            match (delivery.via, learned) {
+                (Via::Tree, _) => self.on_direct_delivery(value, from),
+                (Via::Gossip, Learned::New(_)) => self.note_source(value, from),
+                (Via::Gossip, _) => {}
+            }
         }
         learned
     }

@@ -101,8 +101,11 @@ impl Node {
         }
         let is_served = self.served.contains(value, silent);
         let mut receivers = if is_served { Vec::new() } else { self.behind(silent) };
-        receivers.retain(|&to| self.note_holder(value, to));
-        receivers.iter().for_each(|&to| self.deliver_directly(to, value));
+        receivers.retain(|&to| !self.holders.contains(value, to));
+        for &to in &receivers {
+            self.note_holder(value, to);
+            self.deliver_directly(to, value);
+        }
         receivers.retain(|to| !self.blocked.contains(to));
         self.report_undelivered(silent, value, &receivers);
     }
@@ -159,11 +162,17 @@ impl Node {
         }
     }
 
-    /// Notes that a peer has a value, or gets it directly. Returns whether that is news. Only a node that knows a part of
-    /// the tree needs this, because it bypasses to all nodes that it doesn't know to have the value.
-    pub(crate) fn note_holder(&mut self, value: ValueIx, peer: NodeId) -> bool {
-        self.tree_kind() != TreeKind::Partial
-            || self.holders.insert(value, peer, self.config.awaited_max)
+    /// Notes that a peer has a value, or gets it directly. Only a node that knows a part of the tree needs this, because it
+    /// bypasses to all nodes that it doesn't know to have the value.
+    pub(crate) fn note_holder(&mut self, value: ValueIx, peer: NodeId) {
+        if self.tree_kind() == TreeKind::Partial {
+            self.holders.insert(value, peer, self.config.awaited_max);
+        }
+    }
+
+    /// Gossip has brought a new value from a peer that isn't a neighbor. No bypass returns the value to that peer.
+    pub(crate) fn note_source(&mut self, value: ValueIx, peer: NodeId) {
+        self.holders.insert(value, peer, self.config.awaited_max);
     }
 }
 
@@ -172,13 +181,12 @@ impl Node {
 pub(crate) struct Notes(BTreeSet<(ValueIx, NodeId)>);
 
 impl Notes {
-    /// Returns whether the pair is new. Beyond `max` pairs, the oldest value loses one.
-    fn insert(&mut self, value: ValueIx, peer: NodeId, max: usize) -> bool {
-        let is_new = self.0.insert((value, peer));
+    /// Beyond `max` pairs, the oldest value loses one.
+    fn insert(&mut self, value: ValueIx, peer: NodeId, max: usize) {
+        self.0.insert((value, peer));
         if self.0.len() > max.max(1) {
             self.0.pop_first();
         }
-        is_new
     }
 
     fn contains(&self, value: ValueIx, peer: NodeId) -> bool {

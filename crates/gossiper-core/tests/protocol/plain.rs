@@ -133,11 +133,11 @@ fn a_value_that_has_bypassed_one_dead_node_bypasses_the_next() {
 }
 
 #[test]
-fn a_value_that_came_by_gossip_bypasses_a_silent_neighbor_even_toward_its_sender() {
+fn a_value_that_came_by_gossip_bypasses_a_silent_neighbor_but_not_to_its_sender() {
     let mut bench = on_a_line(5);
     bench.receive_plainly(3, 5, Message::Gossip { payload: payload("7"), hops: 0, id: None });
     bench.receive_plainly(3, 6, Message::Sync { payloads: vec![payload("8")] });
-    assert_eq!(receivers(bench.after(500, Input::Wakeup)), [2, 3, 4, 2, 3, 4]);
+    assert_eq!(receivers(bench.after(500, Input::Wakeup)), [2, 4, 2, 4]);
 }
 
 #[test]
