@@ -120,7 +120,7 @@ impl World {
         for Machine { name, .. } in self.late(&deploy) {
             let reason = self.cluster.reports[name].rollout.held.as_deref().unwrap_or_default();
             let names_cure = self.has_unproven_death(&deploy)
-                && reason.contains("repeat the set or upload")
+                && reason.contains("upload with --repeat")
                 || self.has_empty_stage() && reason.contains("start one with --stage");
             if !names_cure {
                 return Err(format!(

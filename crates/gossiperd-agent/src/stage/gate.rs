@@ -134,7 +134,7 @@ impl Gate {
             if !keys.is_empty() && Rule::UnprovenDeathHolds.holds() {
                 return Err(format!(
                     "the stage {} has lost {agent}, which died before it had proven {}. If that change has killed \
-                     it, undo it, as with `{}`. Otherwise, repeat the set or upload, or run: {}",
+                     it, undo it, as with `{}`. Otherwise, repeat the set, upload with --repeat, or run: {}",
                     witnesses.stage,
                     some_of(keys.into_iter()),
                     command("rollback", &[&self.topic], &[]),
@@ -223,7 +223,7 @@ fn check_departures(witnesses: &Witnesses, wanted: Wanted<'_>) -> Result<(), Str
     let mut all = stopped.chain(died.map(|(agent, rejection)| (agent, rejection)));
     match all.find(|it| wanted.is_barred_by(it.1) && Rule::FailureOutlastsAgent.holds()) {
         Some((agent, rejection)) => Err(format!(
-            "{} (that agent has left; undo the change, or to try these files again, repeat the set or upload)",
+            "{} (that agent has left; undo the change, or to try these files again, repeat the set, or upload with --repeat)",
             failed(&witnesses.stage, agent, &rejection.error)
         )),
         None => Ok(()),
