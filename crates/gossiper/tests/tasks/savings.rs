@@ -84,7 +84,8 @@ fn a_node_that_floods_at_each_check_acks_is_asked_less_and_still_judged_by_the_o
         "                send(node, push)\n",
         "                send(node, push)\n                log.write(b'\"direct\"')\n",
     );
-    let changes = [NO_TIMER, RESENDS, only_children, logs];
+    let bypasses_again = ("continue  #", "pass  #");
+    let changes = [NO_TIMER, RESENDS, only_children, bypasses_again, logs];
     let Some((text, [copies])) = count_types(&changes, ["direct"]) else { return };
     for rule in ["The forwarding of a value comes to an end", "The nodes behind a silent neighbor"]
     {
