@@ -40,7 +40,7 @@ fn print_privately(text: &str) -> Result<(), Failure> {
     let stdout = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(unwritable)?);
     let file = stdout.metadata().map_err(unwritable)?;
     if !file.is_file() {
-        return Ok(print(text)?);
+        return print(text);
     }
     let mode = file.permissions().mode();
     if mode & OTHERS != 0 {
