@@ -216,22 +216,30 @@ fn head(stream: u32, method: &str, path: &str, flags: u8) -> Vec<u8> {
     frame(HEADERS, END_HEADERS | flags, stream, &fields)
 }
 
+fn connect(
+    cluster: &Cluster,
+    node: &Node,
+    protocol: &[u8],
+) -> StreamOwned<ClientConnection, TcpStream> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(cluster.path("tls.crt")).unwrap()).unwrap();
+    let config = ClientConfig::builder_with_provider(provider().into())
+        .with_safe_default_protocol_versions();
+    let mut config = config.unwrap().with_root_certificates(roots).with_no_client_auth();
+    config.alpn_protocols = vec![protocol.into()];
+    let session = ClientConnection::new(config.into(), "127.0.0.1".try_into().unwrap());
+    let stream = StreamOwned::new(session.unwrap(), TcpStream::connect(&node.api.0).unwrap());
+    stream.sock.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.sock.set_write_timeout(Some(PATIENCE)).unwrap();
+    stream
+}
+
 /// A client that writes its own frames.
 struct Http2(StreamOwned<ClientConnection, TcpStream>);
 
 impl Http2 {
     fn connect(cluster: &Cluster, node: &Node) -> Self {
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(cluster.path("tls.crt")).unwrap()).unwrap();
-        let config = ClientConfig::builder_with_provider(provider().into())
-            .with_safe_default_protocol_versions();
-        let mut config = config.unwrap().with_root_certificates(roots).with_no_client_auth();
-        config.alpn_protocols = vec![b"h2".into()];
-        let session = ClientConnection::new(config.into(), "127.0.0.1".try_into().unwrap());
-        let mut stream =
-            StreamOwned::new(session.unwrap(), TcpStream::connect(&node.api.0).unwrap());
-        stream.sock.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.sock.set_write_timeout(Some(PATIENCE)).unwrap();
+        let mut stream = connect(cluster, node, b"h2");
         let preface = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, &[])];
         stream.write_all(&preface.concat()).unwrap();
         Self(stream)
@@ -362,6 +370,21 @@ fn a_change_that_its_client_has_abandoned_is_dropped() {
     wait_until("the node has closed the connection", || {
         connection.0.sock.read_to_end(&mut rest).is_ok()
     });
+
+    let mut http1 = connect(&cluster, &node, b"http/1.1");
+    http1.conn.complete_io(&mut http1.sock).unwrap();
+    while_frozen(&node, || {
+        let put =
+            "PUT /v1/topics/t/keys/k HTTP/1.1\r\nIdempotency-Key: 2\r\nContent-Length: 2\r\n\r\non";
+        http1.write_all(put.as_bytes()).unwrap();
+        http1.conn.send_close_notify();
+        http1.flush().unwrap();
+        http1.sock.shutdown(std::net::Shutdown::Write).unwrap();
+    });
+    let mut status = [0; 12];
+    http1.read_exact(&mut status).unwrap();
+    assert_eq!(&status, b"HTTP/1.1 408");
+
     let mut connection = Http2::connect(&cluster, &node);
     // This write is stored after the abandoned one would have been.
     let later = head(1, "PUT", "/v1/topics/t/keys/later", END_STREAM);
