@@ -30,14 +30,20 @@ fn a_full_backlog_gives_up_its_oldest_value_and_counts_it() {
 }
 
 #[test]
-fn only_a_given_tree_notes_holders_and_only_those_of_the_latest_values() {
-    let mut node = node(Config { awaited_max: 3, ..Config::default() });
-    let mut are_news = |topology, values: [u64; 4]| {
+fn only_a_part_of_a_tree_notes_holders_and_only_those_of_the_latest_values() {
+    const FAR: NodeId = NodeId(2);
+    let direct_deliveries = |topology| {
+        let config = Config { awaited_max: 3, ..Config::default() };
+        let mut node = Node::new(ME, &[PEER, FAR], config, 1, 1, Instant::START);
         node.handle(Instant::START, Input::Topology(topology), &mut Outbox::default());
-        values.map(|value| node.note_holder(ValueIx(value), PEER))
+        let values = [0, 1, 2, 3].map(|byte| node.learn_own(&Payload::new(&[byte])).unwrap());
+        values.iter().for_each(|&value| node.note_holder(value, FAR));
+        values.map(|value| {
+            let before = node.stats().direct_deliveries;
+            node.bypass(PEER, value);
+            node.stats().direct_deliveries - before
+        })
     };
-    assert_eq!(are_news(Topology::computed(ME), [0, 0, 1, 1]), [true; 4]);
-    let given = || Topology::own_links(ME, &[PEER], false);
-    assert_eq!(are_news(given(), [0, 0, 1, 1]), [true, false, true, false]);
-    assert_eq!(are_news(given(), [2, 3, 3, 0]), [true, true, false, true]);
+    assert_eq!(direct_deliveries(Topology::own_links(ME, &[PEER], false)), [1, 0, 0, 0]);
+    assert_eq!(direct_deliveries(Topology::new(ME, &[(PEER, [ME, FAR].into())])), [1; 4]);
 }
