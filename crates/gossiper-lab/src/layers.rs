@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 /// The top-level modules on each floor, from the bottom up. The modules of one floor don't know each other.
-const FLOORS: [&[&str]; 8] = [
+const FLOORS: [&[&str]; 7] = [
     &["input", "page", "quantiles", "task", "traceback"],
     &["lines"],
     &["dialect"],
@@ -14,8 +14,6 @@ const FLOORS: [&[&str]; 8] = [
     &["recording"],
     &["diagnostic"],
     &["check", "blackbox", "live", "simulator"],
-    // A released path, which only re-exports.
-    &["process"],
 ];
 
 /// The modules of `check::tasks` in each layer, from the bottom up. A file may import from its own layer.

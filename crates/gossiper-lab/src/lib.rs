@@ -6,7 +6,7 @@
 //! | --- | --- | --- | --- |
 //! | [the checker](#the-checker) | Does this program keep the rules of a task? | `gossiper check` | [`check::run_tasks`] |
 //! | [the black box](#the-black-box) | Does every value arrive, how fast, and at what cost? | `gossiper test`, `compare` | [`run::Run`] |
-//! | [the live cluster](#the-live-cluster) | What happens if I kill this node now? | `gossiper play` | [`process::Cluster`] |
+//! | [the live cluster](#the-live-cluster) | What happens if I kill this node now? | `gossiper play` | [`live::Cluster`] |
 //! | [the simulator](#the-simulator) | How does gossiper's protocol do on many nodes? | `gossiper sim` | [`simulation`] |
 //!
 //! A module imports only from the floors below it, and no part imports from another part:
@@ -41,7 +41,7 @@
 //!
 //! # The live cluster
 //!
-//! [`process::Cluster`] has the same network and the same child processes, but no load and no verdict.
+//! [`live::Cluster`] has the same network and the same child processes, but no load and no verdict.
 //! Its owner sends the requests, kills nodes, and cuts links.
 //!
 //! # The simulator
@@ -54,43 +54,39 @@
 //! [`topology`] gives the nodes neighbors, [`network`] carries messages with latency and losses, and
 //! [`fault`] plans the faults. [`input`] reads the files that people type or save.
 //!
-//! The other shared modules are internal. `task` names the course's tasks, `traceback` finds errors in
+//! `task` names the course's tasks, `traceback` finds errors in
 //! a node's stderr, and `page` puts an HTML report together.
 //!
 //! The lab talks to nodes in messages, as their neighbors do. It never reaches into the core.
+//!
+//! This crate is internal to `gossiper`. Its interface can change in any version.
+
+#![allow(missing_docs, reason = "only the workbench uses these items")]
 
 mod blackbox;
 pub mod check;
-#[doc(hidden)]
 pub mod diagnostic;
-#[doc(hidden)]
 pub mod dialect;
 pub mod input;
 #[cfg(test)]
 mod layers;
 mod lines;
-mod live;
+pub mod live;
 mod page;
-pub mod process;
 mod quantiles;
-#[doc(hidden)]
 pub mod recording;
 mod simulator;
 mod task;
-#[doc(hidden)]
 pub mod testbed;
-#[doc(hidden)]
 pub mod traceback;
 
 #[doc(inline)]
 pub use gossiper_world::{fault, network, seed, text, topology};
-#[doc(hidden)]
 pub use gossiper_world::{threads, world};
 
 use self::blackbox::bag;
-#[doc(hidden)]
 pub use self::blackbox::compare;
 pub use self::blackbox::{
-    challenge, figures, history, in_memory, load, propagation, report, run, verdict,
+    challenge, figures, history, in_memory, load, process, propagation, report, run, verdict,
 };
 pub use self::simulator::{simulation, swarm};

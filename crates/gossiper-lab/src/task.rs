@@ -32,7 +32,6 @@ impl Task {
 
     /// Whether all gossip is lost. A program may solve several tasks, but its rounds must not do the
     /// work of these two.
-    #[doc(hidden)]
     pub fn loses_gossip(self) -> bool {
         matches!(self, Self::Fanout | Self::Failure)
     }

@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use gossiper_maelstrom::{Config, Settings, Strategy};
 use log::{LevelFilter, info};
 
-use crate::flags::{TIMES, duration, duration_or_zero, note, positive};
+use crate::flags::{TIMES, duration, duration_or_zero, positive};
 
 /// Shown below the long help.
 const CODES: &str = "\
@@ -85,20 +85,9 @@ pub struct NodeArgs {
     /// The messages to log to stderr
     #[arg(long, value_enum, value_name = "LEVEL", default_value_t = LevelArg::Info)]
     log_level: LevelArg,
-
-    // Old scripts have it.
-    #[arg(long, hide = true)]
-    without: Vec<String>,
 }
 
 impl NodeArgs {
-    /// Names the flags that are given, but are only accepted for old scripts.
-    pub fn note_idle_flags(&self) {
-        if !self.without.is_empty() {
-            note("--without no longer changes anything");
-        }
-    }
-
     pub(crate) fn log_level(&self) -> LevelFilter {
         self.log_level.into()
     }

@@ -23,7 +23,6 @@ const IDLE: Duration = Duration::from_secs(3_600);
 
 /// Runs a node until stdin ends. Call this once per process, because it installs the logger.
 pub fn run(args: &NodeArgs) -> ExitCode {
-    args.note_idle_flags();
     let logger = logger::start(args.log_level());
     let code = match args.settings() {
         Ok(settings) => serve(settings),

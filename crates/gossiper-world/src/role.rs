@@ -35,7 +35,7 @@ impl Purpose {
     /// All purposes.
     pub const ALL: [Self; 3] = [Self::Push, Self::Gossip, Self::Ack];
 
-    #[doc(hidden)]
+    /// The purpose of a role, unless no fault can single that role out.
     pub fn of(role: Role) -> Option<Self> {
         match role {
             Role::Push => Some(Self::Push),

@@ -31,7 +31,6 @@ impl Stream {
 
     /// Moves to the numbers of one item of one sub-stream, whatever was drawn before. An item has 8
     /// draws; `item` is below 2^32.
-    #[doc(hidden)]
     pub fn seek(&mut self, substream: u64, item: u64) {
         // A draw takes two words.
         let place = u128::from(item) * 16;
@@ -97,7 +96,6 @@ fn fnv1a(bytes: &[u8]) -> u64 {
 }
 
 /// The time `ms` milliseconds after the start of the run, or the last possible one.
-#[doc(hidden)]
 pub fn at_ms(ms: u64) -> Instant {
     Instant(ms.saturating_mul(1_000_000))
 }

@@ -304,7 +304,7 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
             listener: &|_| {},
             progress: &|text| progress.set(text),
         };
-        let results = check::search_tasks(&files, &program, &options, scope, search, out);
+        let results = check::run_tasks(&files, &program, &options, scope, search, out);
         if let (Ok(results), Some(folder)) = (&results, &args.grade_into) {
             fs::write(folder.join(RESULTS), serde_json::to_vec(results).map_err(crash)?)
                 .map_err(crash)?;

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-#[doc(hidden)]
 pub use self::partition::Partition;
 use super::advice::Concern;
 use crate::figures::Figures;

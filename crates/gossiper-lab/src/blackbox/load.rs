@@ -27,9 +27,6 @@ pub const RATE_HZ_MAX: f64 = 1e6;
 /// Maelstrom's echoes contain a number below this.
 const ECHO_BOUND: u64 = 128;
 
-/// The name of the workload of [`Run::with_unique_ids`](crate::run::Run::with_unique_ids).
-pub const UNIQUE_IDS: &str = "unique-ids";
-
 /// The kind of requests; Maelstrom's `--workload`.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
 pub enum Workload {
@@ -38,17 +35,20 @@ pub enum Workload {
     Broadcast,
     /// Nodes return the text that they get.
     Echo,
+    /// Clients ask for ids, and all of them must differ.
+    UniqueIds,
 }
 
 impl Workload {
     /// All workloads.
-    pub const ALL: [Self; 2] = [Self::Broadcast, Self::Echo];
+    pub const ALL: [Self; 3] = [Self::Broadcast, Self::Echo, Self::UniqueIds];
 
     /// The name on the command line and in the results.
     pub fn name(self) -> &'static str {
         match self {
             Self::Broadcast => "broadcast",
             Self::Echo => "echo",
+            Self::UniqueIds => "unique-ids",
         }
     }
 }
@@ -65,8 +65,8 @@ impl FromStr for Workload {
     fn from_str(name: &str) -> Result<Self, String> {
         Self::ALL.into_iter().find(|workload| workload.name() == name).ok_or_else(|| {
             format!(
-                "no workload is called {name:?}: broadcast, echo (Maelstrom's others are not \
-                 offered)"
+                "no workload is called {name:?}: broadcast, echo, or unique-ids (Maelstrom's others \
+                 are not offered)"
             )
         })
     }
@@ -81,6 +81,8 @@ pub enum Ask {
     Read,
     /// Return a text with this number.
     Echo(u32),
+    /// Return an id that no other request gets.
+    Generate,
 }
 
 /// The parameters of the load.
@@ -223,6 +225,7 @@ impl Load {
         }
         Some(match self.config.workload {
             Workload::Echo => Ask::Echo(0),
+            Workload::UniqueIds => Ask::Generate,
             Workload::Broadcast => self.next_value(),
         })
     }
@@ -239,6 +242,7 @@ impl Load {
     fn draw_ask(&mut self) -> Ask {
         match self.config.workload {
             Workload::Echo => Ask::Echo(self.kinds.below(ECHO_BOUND) as u32),
+            Workload::UniqueIds => Ask::Generate,
             Workload::Broadcast if !self.has_reads || self.kinds.coin() => self.next_value(),
             Workload::Broadcast => Ask::Read,
         }

@@ -8,7 +8,7 @@ pub mod figures;
 pub mod history;
 pub mod in_memory;
 pub mod load;
-pub(crate) mod process;
+pub mod process;
 pub mod propagation;
 pub mod report;
 pub mod run;

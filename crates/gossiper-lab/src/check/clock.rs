@@ -5,7 +5,6 @@ use std::cell::{Cell, RefCell};
 use crate::testbed::{Clock, Error, Escape, Program};
 
 /// The clock that the user wants for the search. Cases and samples always run in real time.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Timing {
     /// The nodes are plain processes.
@@ -43,7 +42,6 @@ impl Timing {
 }
 
 /// A program, and the clock that its copies run by from now on.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Timekeeper {
     timing: Cell<Timing>,

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::dialogue::{Dialogue, Printed};
 use super::request::Request;
-use crate::testbed::HostError;
+use crate::testbed::Error;
 
 /// A node may print this many lines before a reply.
 const LINES_MAX: usize = 1000;
@@ -42,7 +42,7 @@ pub(super) fn one_by_one<'a>(
     command: &[String],
     requests: impl IntoIterator<Item = &'a Vec<u8>>,
     limit: Duration,
-) -> Result<Option<Vec<Vec<u8>>>, HostError> {
+) -> Result<Option<Vec<Vec<u8>>>, Error> {
     let (mut process, mut lines) = (Dialogue::start(command, &[])?, Vec::new());
     for request in requests {
         process.send_verbatim(request);
@@ -60,7 +60,7 @@ pub(super) fn explains(
     place: usize,
     reply: &[u8],
     limit: Duration,
-) -> Result<bool, HostError> {
+) -> Result<bool, Error> {
     let others: Vec<_> =
         requests.iter().take(REQUESTS_MAX).filter(|&it| *it != requests[place]).collect();
     // Few nodes let a request overtake `init`, and many don't answer without it. So those sets come last.

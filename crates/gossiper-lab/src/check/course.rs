@@ -11,7 +11,7 @@ use super::files::{Log, RULES, is_chosen};
 use super::json::Json;
 use super::language::Language;
 use super::pattern::Pattern;
-use super::report::{Failure, Outcome, Summary};
+use super::report::{Failure, Outcome};
 use super::request::Request;
 use super::results::{Criterion, News, Phase, Results, Source};
 use super::standing::{Standing, Standings};
@@ -21,7 +21,6 @@ use super::unknown::Optional;
 use super::{Options, Program, Timekeeper, pipe, run, sample};
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::task::Task;
-use crate::testbed::HostError;
 use crate::testbed::{Error, as_typed, os};
 use crate::text;
 
@@ -67,31 +66,10 @@ pub struct Scope {
 ///
 /// A task counts as not started, and its cases as skipped, if the node treats the requests that only
 /// this task has like any request that it doesn't know.
-pub fn run_course(
-    files: &[CaseFile],
-    program: &Program,
-    options: &Options,
-    out: &mut dyn Write,
-) -> Result<Summary, HostError> {
-    run_tasks(files, program, options, Scope { task: None, samples_only: true }, out)
-}
-
-/// Like [`run_course`]. For each [`Task`] whose samples in `files` get answers, it then plays generated
-/// scenarios to copies of the program, and checks what they send. Each rule of the task counts like a case.
+///
+/// For each [`Task`] whose samples in `files` get answers, it then plays generated scenarios to copies of the program,
+/// and checks what they send. Each rule of the task counts like a case.
 pub fn run_tasks(
-    files: &[CaseFile],
-    program: &Program,
-    options: &Options,
-    scope: Scope,
-    out: &mut dyn Write,
-) -> Result<Summary, HostError> {
-    let results = search_tasks(files, program, options, scope, Search::default(), out);
-    Ok(results.map_err(Error::into_host_error)?.summary)
-}
-
-/// Like [`run_tasks`], with other seeds, and with progress.
-#[doc(hidden)]
-pub fn search_tasks(
     files: &[CaseFile],
     program: &Program,
     options: &Options,
@@ -144,7 +122,7 @@ pub fn search_tasks(
             }
         }
     }
-    Ok(log.finish()?)
+    log.finish()
 }
 
 /// The program under test, and the settings of its check.
@@ -310,7 +288,7 @@ fn shows_start(case: &Case, outcome: &Outcome, own: &BTreeSet<String>) -> bool {
     }
 }
 
-fn knows_check_acks(check: Check<'_>) -> Result<bool, HostError> {
+fn knows_check_acks(check: Check<'_>) -> Result<bool, Error> {
     let Check { program, options, deafness, .. } = check;
     let file = CaseFile::parse(Path::new(RULES), CHECK_ACKS).expect("the built-in case is valid");
     let (case, own) = (&file.cases[0], BTreeSet::from(["check_acks".to_owned()]));
@@ -333,7 +311,7 @@ fn spread(path: &Path, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error>
     }
     (log.progress)("any node: waiting for three nodes to spread a value");
     let has_topology = !log.lacks_topology;
-    let say = |line: &str| Ok(log.remark(path, line)?);
+    let say = |line: &str| log.remark(path, line);
     let command = rerun(ANY_NODE, false, check);
     let (outcome, traceback) = check
         .nodes
@@ -360,7 +338,7 @@ fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {
         }
         search = Search { shrinks: false, fails_fast: true, folder: None, ..search };
     }
-    let say = |line: &str| Ok(log.remark(heading, line)?);
+    let say = |line: &str| log.remark(heading, line);
     let verdicts = check.nodes.play(say, |program| task.search(program, options, search))?;
     log.on_searched(check.nodes.clock());
     if verdicts.is_slow {
@@ -381,7 +359,7 @@ fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {
         log.add(heading, task.name(), rule, &outcome)?;
     }
     (log.listener)(News::Searched(verdicts.extent));
-    Ok(log.conclude(heading, &verdicts.remark)?)
+    log.conclude(heading, &verdicts.remark)
 }
 
 /// See [`judge::probe_fanout`].
@@ -390,7 +368,7 @@ fn probe_fanout(
     check: Check<'_>,
     log: &mut Log<'_>,
 ) -> Result<Result<(), Option<Diagnostic>>, Error> {
-    let say = |line: &str| Ok(log.remark(path, line)?);
+    let say = |line: &str| log.remark(path, line);
     check.nodes.play(say, |program| judge::probe_fanout(program, check.options))
 }
 
@@ -403,7 +381,7 @@ fn skip_fanout(
 ) -> Result<(), Error> {
     log.crash(path, traceback)?;
     let reason = format!("{}. --task fanout says more", reasons[usize::from(traceback.is_some())]);
-    Ok(log.skip_task(path, Task::Fanout.name(), &reason, cases)?)
+    log.skip_task(path, Task::Fanout.name(), &reason, cases)
 }
 
 fn does_not_know(requests: &[String]) -> String {

@@ -9,7 +9,7 @@ use serde::de::IgnoredAny;
 use super::stderr::Stderr;
 use crate::lines::flaw;
 use crate::testbed::os::ExitStatus;
-use crate::testbed::{Host, HostError, Output, Program};
+use crate::testbed::{Error, Host, Output, Program};
 
 /// The printed lines that are kept while the dialogue waits for something else, and their bytes.
 /// Beyond that, the node has to wait. A correct node never gets there.
@@ -51,7 +51,7 @@ pub(super) struct Dialogue {
 
 impl Dialogue {
     /// Starts `command` with additional arguments.
-    pub(super) fn start(command: &[String], args: &[String]) -> Result<Self, HostError> {
+    pub(super) fn start(command: &[String], args: &[String]) -> Result<Self, Error> {
         let mut host = Host::new(Program::new([command, args].concat()), 1, 0)?;
         host.keep_raw();
         host.start(NODE, None)?;

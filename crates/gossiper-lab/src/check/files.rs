@@ -12,7 +12,7 @@ use super::standing::{Standing, Standings};
 use super::{Options, Program, run};
 use crate::diagnostic::{Diagnostic, text};
 use crate::testbed::Clock;
-use crate::testbed::HostError;
+use crate::testbed::Error;
 use crate::text::counted;
 
 /// Outside of a brief report, the lines below a heading are indented by this much.
@@ -26,7 +26,7 @@ pub fn run_files(
     program: &Program,
     options: &Options,
     out: &mut dyn Write,
-) -> Result<Summary, HostError> {
+) -> Result<Summary, Error> {
     let mut log = Log::new(out);
     for file in files {
         for (place, case) in log.choose(&file.cases, options) {
@@ -50,7 +50,6 @@ pub(super) fn is_chosen(labels: &[&String], options: &Options) -> bool {
 }
 
 /// The arrangement of a report. The default lists every outcome in its order, for files and scripts.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Layout {
     /// Whether only the first failure is described, and at the end, where a terminal leaves it in view. Every
@@ -175,7 +174,7 @@ impl<'a> Log<'a> {
         task: &str,
         criterion: Criterion,
         outcome: &Outcome,
-    ) -> Result<(), HostError> {
+    ) -> Result<(), Error> {
         let name = &criterion.name;
         let ruling = outcome.ruling(criterion.clone());
         (self.listener)(News::Ruling(&ruling, outcome.diagnostic()));
@@ -220,29 +219,25 @@ impl<'a> Log<'a> {
         }
     }
 
-    pub(super) fn remark(&mut self, path: &Path, remark: &str) -> Result<(), HostError> {
+    pub(super) fn remark(&mut self, path: &Path, remark: &str) -> Result<(), Error> {
         self.line(path, &format!("{:INDENT$}{remark}", ""))
     }
 
     /// Writes a sentence about all outcomes above. A brief report doesn't indent it like the reason of the last one.
-    pub(super) fn conclude(&mut self, path: &Path, remark: &str) -> Result<(), HostError> {
+    pub(super) fn conclude(&mut self, path: &Path, remark: &str) -> Result<(), Error> {
         let indent = if self.layout.is_brief { text::INDENT } else { INDENT };
         self.line(path, &format!("{:indent$}{remark}", ""))
     }
 
     /// Shows a traceback that no failure shows.
-    pub(super) fn crash(
-        &mut self,
-        path: &Path,
-        crash: Option<&Diagnostic>,
-    ) -> Result<(), HostError> {
+    pub(super) fn crash(&mut self, path: &Path, crash: Option<&Diagnostic>) -> Result<(), Error> {
         let Some(crash) = crash else { return Ok(()) };
         (self.listener)(News::Crash(crash));
         self.write(path, |_| Ok(()))?;
         self.describe(crash)
     }
 
-    fn describe(&mut self, diagnostic: &Diagnostic) -> Result<(), HostError> {
+    fn describe(&mut self, diagnostic: &Diagnostic) -> Result<(), Error> {
         let Layout { is_brief, has_color, .. } = self.layout;
         let indent = if is_brief { text::INDENT } else { INDENT };
         for row in diagnostic.rows(is_brief) {
@@ -252,7 +247,7 @@ impl<'a> Log<'a> {
         self.out.flush().map_err(cannot_write)
     }
 
-    fn line(&mut self, path: &Path, line: &str) -> Result<(), HostError> {
+    fn line(&mut self, path: &Path, line: &str) -> Result<(), Error> {
         self.write(path, |out| writeln!(out, "{line}"))
     }
 
@@ -263,7 +258,7 @@ impl<'a> Log<'a> {
         task: &str,
         reason: &str,
         cases: usize,
-    ) -> Result<(), HostError> {
+    ) -> Result<(), Error> {
         self.skip(cases);
         reason.clone_into(&mut self.results.skipped);
         self.line(path, &format!("  skip  {task}: {reason}"))
@@ -273,7 +268,7 @@ impl<'a> Log<'a> {
         &mut self,
         path: &Path,
         write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-    ) -> Result<(), HostError> {
+    ) -> Result<(), Error> {
         (self.progress)("");
         if self.heading.replace(path.to_owned()).is_none_or(|last| last != path) {
             writeln!(self.out, "{}", path.display()).map_err(cannot_write)?;
@@ -282,7 +277,7 @@ impl<'a> Log<'a> {
     }
 
     /// Writes the summary.
-    pub(super) fn finish(mut self) -> Result<Results, HostError> {
+    pub(super) fn finish(mut self) -> Result<Results, Error> {
         (self.progress)("");
         self.results.summary.took = self.started.elapsed();
         if let Some(line) = skipped_line(&self.skipped_rules) {
@@ -327,6 +322,6 @@ fn skipped_line(reasons: &[String]) -> Option<String> {
     })
 }
 
-fn cannot_write(error: io::Error) -> HostError {
-    HostError::System { what: "write the results", error }
+fn cannot_write(error: io::Error) -> Error {
+    Error::System { what: "write the results", error }
 }

@@ -3,8 +3,8 @@
 //! A [`CaseFile`] contains cases. [`run()`] plays each of them to a fresh process of a [`Program`],
 //! which may be any node in any language, and returns an [`Outcome`]. [`run_files`] plays whole
 //! files, prints the outcomes, and returns a [`Summary`]. It compares lines by JSON value, or byte
-//! for byte with [`Options::bytes`]. [`run_course`] does the same for a program that grows task by
-//! task. [`run_tasks`] then also plays generated scenarios to copies of the program, and checks the
+//! for byte with [`Options::bytes`]. [`run_tasks`] does the same for a program that grows task by
+//! task. It then also plays generated scenarios to copies of the program, and checks the
 //! rules of each [`Task`].
 //!
 //! `cases/README.md` describes the format of cases.
@@ -28,7 +28,6 @@ mod pipe;
 mod record;
 mod report;
 mod request;
-#[doc(hidden)]
 pub mod results;
 mod run;
 mod sample;
@@ -42,19 +41,13 @@ mod unknown;
 use std::time::Duration;
 
 pub use case::{Case, CaseFile, LoadError};
-#[doc(hidden)]
 pub use clock::{Timekeeper, Timing};
-#[doc(hidden)]
-pub use course::search_tasks;
-pub use course::{Scope, run_course, run_tasks};
-#[doc(hidden)]
+pub use course::{Scope, run_tasks};
 pub use files::Layout;
 pub use files::run_files;
 pub use report::{Failure, Outcome, Summary, Verdict};
 pub use run::run;
-#[doc(hidden)]
 pub use tasks::rerun::Rerun;
-#[doc(hidden)]
 pub use tasks::settings::Search;
 
 pub use crate::task::Task;

@@ -17,7 +17,7 @@ use super::report::Failure;
 use super::request::{Request, is_message};
 use super::{Options, Program, concurrency};
 use crate::diagnostic::{Diagnostic, Severity};
-use crate::testbed::HostError;
+use crate::testbed::Error;
 
 /// The last lines of stderr that a report shows.
 const STDERR_LINES: usize = 6;
@@ -40,7 +40,7 @@ pub(super) fn run(
     sample: &Case,
     program: &Program,
     options: &Options,
-) -> Result<Option<Failure>, HostError> {
+) -> Result<Option<Failure>, Error> {
     let mut process = Dialogue::start(&program.command, &[])?;
     let (mut expected, mut sent, mut lines) = (Vec::new(), Vec::new(), Vec::new());
     for step in &sample.steps {
@@ -148,7 +148,7 @@ fn is_concurrent(
     expected: &[&Expected],
     piped: &[Vec<u8>],
     limit: Duration,
-) -> Result<bool, HostError> {
+) -> Result<bool, Error> {
     let Some(paced) = concurrency::one_by_one(&program.command, sent, limit)? else {
         return Ok(false);
     };

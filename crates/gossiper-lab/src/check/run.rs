@@ -17,7 +17,7 @@ use super::unknown::{self, Inquiry, Optional};
 use super::{Options, Program, strict, twin};
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::lines::flaw;
-use crate::testbed::HostError;
+use crate::testbed::Error;
 
 /// Only this many further printed lines are shown after a failure.
 const UNREAD_LINES_SHOWN: usize = 3;
@@ -28,7 +28,7 @@ const SKIPPED_MAX: usize = 20_000;
 
 /// Plays a case to a fresh process, which has ended when this returns. Fails if the program can't
 /// be started.
-pub fn run(case: &Case, program: &Program, options: &Options) -> Result<Outcome, HostError> {
+pub fn run(case: &Case, program: &Program, options: &Options) -> Result<Outcome, Error> {
     let optional = Optional { requests: &BTreeSet::new(), deafness: &OnceCell::new() };
     play(case, program, options, optional, false)
 }
@@ -41,7 +41,7 @@ pub(super) fn play(
     options: &Options,
     optional: Optional<'_>,
     is_built_in: bool,
-) -> Result<Outcome, HostError> {
+) -> Result<Outcome, Error> {
     if !case.args.is_empty() && !program.takes_flags {
         return Ok(Outcome::Skip(format!(
             "it needs the flags {}, which only gossiper node is known to take",

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::dialogue::{Dialogue, Printed};
 use super::request::Request;
-use crate::testbed::HostError;
+use crate::testbed::Error;
 
 /// A second process starts if a reply takes this long.
 const SUSPICION: Duration = Duration::from_millis(300);
@@ -54,7 +54,7 @@ impl Silence {
 pub(super) fn await_reply(
     process: &mut Dialogue,
     sent: &[Vec<u8>],
-    start: impl FnOnce() -> Result<Dialogue, HostError>,
+    start: impl FnOnce() -> Result<Dialogue, Error>,
     deadline: Instant,
     grace: Duration,
 ) -> Result<Printed, Silence> {

@@ -9,7 +9,7 @@ use super::report::Answer;
 use super::request::Request;
 use super::{strict, twin};
 use crate::lines::{self, Parsed};
-use crate::testbed::HostError;
+use crate::testbed::Error;
 
 /// The client that asks.
 const CLIENT: &str = "c9";
@@ -30,7 +30,7 @@ pub(super) struct Optional<'a> {
 /// answers nothing more, as when the thread that reads stdin has ended. The [`twin`] of such a node
 /// never finishes, so this returns the time that the node gets for an answer instead.
 pub(super) fn deafness(
-    start: impl Fn() -> Result<Dialogue, HostError>,
+    start: impl Fn() -> Result<Dialogue, Error>,
     init: &[u8],
     limit: Duration,
 ) -> Option<Duration> {
@@ -69,7 +69,7 @@ pub(super) struct Inquiry<'a, S> {
     pub(super) is_late: bool,
 }
 
-impl<S: Fn() -> Result<Dialogue, HostError>> Inquiry<'_, S> {
+impl<S: Fn() -> Result<Dialogue, Error>> Inquiry<'_, S> {
     /// Whether the node treated the request like one that doesn't exist: it ignored or refused it
     /// and goes on working, or it ends or goes deaf at any such request.
     pub(super) fn is_unknown(&mut self, answer: Option<&Answer>) -> bool {

@@ -8,7 +8,6 @@ use crate::recording::Faults;
 use crate::testbed::{Key, key};
 
 /// A message that has been stopped in flight.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Held<'a> {
     /// Its number in the recording.
@@ -39,21 +38,18 @@ impl Cluster {
     }
 
     /// Repairs one link.
-    #[doc(hidden)]
     pub fn heal_link(&mut self, one: usize, other: usize) {
         self.wire.change_rules(|rules| rules.join(one, other));
         self.take_events();
     }
 
     /// Puts a rule in force, until [`Self::heal`].
-    #[doc(hidden)]
     pub fn impose(&mut self, rule: Rule) {
         self.wire.change_rules(|rules| rules.add(rule));
         self.take_events();
     }
 
     /// Sets the latency of messages that are sent from now on.
-    #[doc(hidden)]
     pub fn set_latency(&mut self, latency: Latency) {
         self.config.latency = latency;
         self.wire.set_network(self.wire.faults().rules.clone(), latency);
@@ -61,7 +57,6 @@ impl Cluster {
     }
 
     /// Stops all messages in flight, and all later ones, until [`Self::release`].
-    #[doc(hidden)]
     pub fn hold(&mut self) {
         self.move_messages();
         self.wire.hold(self.now(), self.host.is_frozen());
@@ -69,20 +64,17 @@ impl Cluster {
     }
 
     /// Like [`Self::hold`], and also stops the nodes' clocks if they are virtual.
-    #[doc(hidden)]
     pub fn freeze(&mut self) {
         self.host.freeze(true);
         self.hold();
     }
 
     /// Whether this system can pause the nodes. The error says why it can't.
-    #[doc(hidden)]
     pub fn allow_pauses(&self) -> Result<(), String> {
         self.host.program().allow_pauses()
     }
 
     /// Stops a running node without notice, or lets it continue.
-    #[doc(hidden)]
     pub fn pause(&mut self, place: usize, is_paused: bool) {
         self.host.pause(place, is_paused);
         self.wire.pause(place, is_paused);
@@ -90,19 +82,16 @@ impl Cluster {
     }
 
     /// Whether a node is up, and not paused.
-    #[doc(hidden)]
     pub fn is_running(&self, place: usize) -> bool {
         self.is_up(place) && !self.wire.faults().paused.contains(&place)
     }
 
     /// Whether messages are held.
-    #[doc(hidden)]
     pub fn is_holding(&self) -> bool {
         self.wire.faults().is_holding
     }
 
     /// The held messages, the oldest first.
-    #[doc(hidden)]
     pub fn held(&self) -> impl Iterator<Item = Held<'_>> {
         self.wire.held().map(|envelope| {
             let (from, to) = link(envelope);
@@ -116,7 +105,6 @@ impl Cluster {
     }
 
     /// Lets a held message travel on.
-    #[doc(hidden)]
     pub fn step(&mut self, number: u64) {
         if let Some(key) = self.find_held(number) {
             self.wire.resume(self.now(), key);
@@ -125,13 +113,11 @@ impl Cluster {
     }
 
     /// Whether a message that was held is still on its way.
-    #[doc(hidden)]
     pub fn is_stepping(&self) -> bool {
         self.wire.has_resumed()
     }
 
     /// Drops a held message.
-    #[doc(hidden)]
     pub fn drop_held(&mut self, number: u64) {
         if let Some(key) = self.find_held(number) {
             self.wire.drop_held(self.now(), key);
@@ -140,7 +126,6 @@ impl Cluster {
     }
 
     /// Lets all held messages travel on, and holds no further messages.
-    #[doc(hidden)]
     pub fn release(&mut self) {
         self.host.freeze(false);
         self.wire.release(self.now());
@@ -148,7 +133,6 @@ impl Cluster {
     }
 
     /// The current faults.
-    #[doc(hidden)]
     pub fn faults(&self) -> Faults {
         Faults::of(self.wire.faults(), &self.config.nodes)
     }

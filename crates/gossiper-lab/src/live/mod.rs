@@ -26,7 +26,7 @@ use crate::lines::misconduct::{Misconduct, Misconducts, What};
 use crate::lines::{self, flaw};
 use crate::recording::Seen;
 use crate::recording::{Event as Recorded, Head, Recording, named};
-use crate::testbed::{Error, Host, HostError, Output, Program, Wire};
+use crate::testbed::{Error, Host, Output, Program, Wire};
 use crate::traceback::Detector;
 
 /// The longest time that [`Cluster::turn`] waits.
@@ -52,7 +52,7 @@ pub struct Cluster {
     links: Option<Vec<Vec<usize>>>,
     wire: Wire<Message>,
     /// The name of the program in the recording; `None` if nothing is recorded.
-    title: Option<String>,
+    title: String,
     tape: Tape,
     requests: u64,
     misconducts: Misconducts,
@@ -62,58 +62,38 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts all nodes.
-    ///
-    /// # Errors
-    ///
-    /// If a node can't be started, or the system refuses something else.
-    pub fn start(config: ClusterConfig) -> Result<Self, HostError> {
-        let links = config.topology.neighbors(config.nodes.len());
-        let host = Host::new(Program::new(config.command.clone()), config.nodes.len(), 0)?;
-        Self::open(config, host, Some(links), None)
-    }
-
     /// Starts all nodes on this host, with these links instead of those of the settings, and
     /// records what happens, with `title` as the program. The owner has to call
     /// [`Self::take_entries`] regularly.
     ///
     /// # Errors
     ///
-    /// As for [`Self::start`].
-    #[doc(hidden)]
-    pub fn start_recorded(
-        config: ClusterConfig,
-        host: Host,
-        links: Option<Vec<Vec<usize>>>,
-        title: String,
-    ) -> Result<Self, HostError> {
-        Self::open(config, host, links, Some(title))
-    }
-
-    fn open(
+    /// If a node can't be started, or the system refuses something else.
+    pub fn start(
         config: ClusterConfig,
         mut host: Host,
         links: Option<Vec<Vec<usize>>>,
-        title: Option<String>,
-    ) -> Result<Self, HostError> {
+        title: String,
+    ) -> Result<Self, Error> {
         let count = config.nodes.len();
 
         host.own_children();
+        let head = head_of(&title, &config.nodes, links.as_deref());
         let mut cluster = Self {
             slots: (0..count).map(|_| Slot::default()).collect(),
             host,
             links,
             wire: transport::wire(&config),
             title,
-            tape: Tape::new(None, Instant::START, count),
+            tape: Tape::new(&head, Instant::START, count),
             requests: 0,
             misconducts: Misconducts::default(),
             mistakes: Vec::new(),
             happened: Vec::new(),
             config,
         };
-        cluster.begin_tape(Instant::START);
-        (0..count).try_for_each(|place| cluster.start_node(place))?;
+        cluster.set_latency(cluster.config.latency);
+        (0..count).try_for_each(|place| cluster.start_node(place, true))?;
         Ok(cluster)
     }
 
@@ -122,24 +102,23 @@ impl Cluster {
     /// # Errors
     ///
     /// As for [`Self::start`]. The remaining nodes are then down.
-    #[doc(hidden)]
     pub fn start_again(
         &mut self,
         nodes: Vec<String>,
         links: Option<Vec<Vec<usize>>>,
         title: String,
-    ) -> Result<(), HostError> {
+    ) -> Result<(), Error> {
         let count = nodes.len();
         self.host.reset(count)?;
         self.slots = (0..count).map(|_| Slot::default()).collect();
-        (self.config.nodes, self.links, self.title) = (nodes, links, Some(title));
+        (self.config.nodes, self.links, self.title) = (nodes, links, title);
         self.wire = transport::wire(&self.config);
         self.misconducts = Misconducts::default();
         self.mistakes.clear();
         self.happened.clear();
         self.begin_tape(self.now());
         for place in 0..count {
-            if let Err(error) = self.start_node(place) {
+            if let Err(error) = self.start_node(place, true) {
                 (place..count).for_each(|place| self.kill(place));
                 return Err(error);
             }
@@ -148,45 +127,37 @@ impl Cluster {
     }
 
     fn begin_tape(&mut self, start: Instant) {
-        let head = self.title.is_some().then(|| self.head());
-        self.tape = Tape::new(head.as_ref(), start, self.slots.len());
+        self.tape = Tape::new(&self.head(), start, self.slots.len());
         self.set_latency(self.config.latency);
     }
 
     /// The description of the cluster in its recording.
-    #[doc(hidden)]
     pub fn head(&self) -> Head {
-        let (nodes, title) = (&self.config.nodes, self.title.as_deref().unwrap_or_default());
-        Recording::new(title, nodes.clone(), self.links().map(|links| named(nodes, links))).head
+        head_of(&self.title, &self.config.nodes, self.links())
     }
 
     /// The neighbors that `topology` gives each node; `None` if the nodes get no such request.
-    #[doc(hidden)]
     pub fn links(&self) -> Option<&[Vec<usize>]> {
         self.links.as_deref()
     }
 
     /// Adds an event to the recording.
-    #[doc(hidden)]
     pub fn record(&mut self, event: Recorded) {
         self.tape.push(self.now(), event);
     }
 
     /// Records the values that a node has listed, as canonical texts.
-    #[doc(hidden)]
     pub fn record_list(&mut self, place: usize, list: &[String]) {
         self.tape.listed(self.now(), place, list);
     }
 
     /// The entries of the recording since the last call, and the recording's current time.
-    #[doc(hidden)]
     pub fn take_entries(&mut self) -> (Vec<Seen>, Duration) {
         let now = self.now();
         (self.tape.take(now), now - self.tape.start)
     }
 
     /// The tracebacks that a node has written since its last start, even if it is down.
-    #[doc(hidden)]
     pub fn tracebacks(&self, place: usize) -> &Detector {
         &self.slots[place].tracebacks
     }
@@ -212,22 +183,12 @@ impl Cluster {
         self.host.is_up(place)
     }
 
-    /// Starts a node that isn't running.
-    ///
-    /// # Errors
-    ///
-    /// If the program can't be started.
-    pub fn start_node(&mut self, place: usize) -> Result<(), HostError> {
-        self.start_node_with(place, true)
-    }
-
     /// Starts a node that isn't running, and sends it `topology` or not.
     ///
     /// # Errors
     ///
     /// If the program can't be started.
-    #[doc(hidden)]
-    pub fn start_node_with(&mut self, place: usize, topology: bool) -> Result<(), HostError> {
+    pub fn start_node(&mut self, place: usize, topology: bool) -> Result<(), Error> {
         self.host.start(place, None)?;
         self.wire.start(place);
         self.slots[place] = Slot { stage: Stage::Init(topology), ..Slot::default() };
@@ -251,14 +212,9 @@ impl Cluster {
         self.take_events();
     }
 
-    /// The nodes' mistakes since the last call, as sentences. They follow the rules of `gossiper
-    /// test`. A mistake that was reported before isn't repeated.
-    pub fn take_mistakes(&mut self) -> Vec<String> {
-        self.take_misconducts().iter().map(ToString::to_string).collect()
-    }
-
-    /// Like [`Self::take_mistakes`], but returns the mistakes as values.
-    pub fn take_misconducts(&mut self) -> Vec<Misconduct> {
+    /// The nodes' mistakes since the last call. They follow the rules of `gossiper test`. A mistake that was reported
+    /// before isn't repeated.
+    pub fn take_mistakes(&mut self) -> Vec<Misconduct> {
         std::mem::take(&mut self.mistakes)
     }
 
@@ -288,18 +244,8 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// If the system can't wait for pipes.
-    pub fn turn(&mut self) -> Result<Vec<Event>, HostError> {
-        self.try_turn().map_err(Error::into_host_error)
-    }
-
-    /// Like [`Self::turn`], for a program under any clock.
-    ///
-    /// # Errors
-    ///
-    /// Also if a node escapes from virtual time. Then the cluster has to start again.
-    #[doc(hidden)]
-    pub fn try_turn(&mut self) -> Result<Vec<Event>, Error> {
+    /// If the system can't wait for pipes, or a node escapes from virtual time. After an escape, the cluster has to start again.
+    pub fn turn(&mut self) -> Result<Vec<Event>, Error> {
         let end = self.now() + TURN;
         self.host.wait(self.wire.next_event().map_or(end, |next| next.min(end)))?;
         self.take_output();
@@ -338,4 +284,8 @@ impl Cluster {
         }
         self.happened.push(Event::Ended { node: place, status, last_lines });
     }
+}
+
+fn head_of(title: &str, nodes: &[String], links: Option<&[Vec<usize>]>) -> Head {
+    Recording::new(title, nodes.to_vec(), links.map(|links| named(nodes, links))).head
 }

@@ -50,7 +50,6 @@ impl Cluster {
     }
 
     /// Sends a node a `read` that the recording leaves out, and returns its number.
-    #[doc(hidden)]
     pub fn look(&mut self, place: usize) -> u64 {
         self.request(place, "read", "", Asker::Observer)
     }
@@ -70,7 +69,6 @@ impl Cluster {
 
     /// Delivers a body as it is, at once, in the name of a client or another node. Returns the
     /// number of the request if the sender is a client and the body has a `msg_id`.
-    #[doc(hidden)]
     pub fn paste(&mut self, src: Option<&str>, place: usize, body: &str) -> Option<u64> {
         let src = src.unwrap_or(CLIENT);
         self.hand_in(src, place, body.as_bytes(), Asker::Owner);

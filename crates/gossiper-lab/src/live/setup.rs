@@ -45,13 +45,11 @@ impl Cluster {
     }
 
     /// Whether the node runs without having accepted its topology.
-    #[doc(hidden)]
     pub fn ignores_topology(&self, place: usize) -> bool {
         self.slots[place].stage == Stage::WithoutTopology
     }
 
     /// Whether the node has ended by itself instead of answering `topology`.
-    #[doc(hidden)]
     pub fn ended_at_topology(&self, place: usize) -> bool {
         self.slots[place].stage == Stage::EndedAtTopology
     }

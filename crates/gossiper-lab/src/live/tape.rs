@@ -35,8 +35,7 @@ struct Ticket {
 
 #[derive(Debug)]
 pub(super) struct Tape {
-    /// `None` if the owner wants no recording.
-    observer: Option<Observer>,
+    observer: Observer,
     entries: Vec<Seen>,
     /// The time 0 of the recording.
     pub(super) start: Instant,
@@ -52,9 +51,9 @@ pub(super) struct Tape {
 }
 
 impl Tape {
-    pub(super) fn new(head: Option<&Head>, start: Instant, nodes: usize) -> Self {
+    pub(super) fn new(head: &Head, start: Instant, nodes: usize) -> Self {
         Self {
-            observer: head.map(Observer::new),
+            observer: Observer::new(head),
             entries: Vec::new(),
             start,
             window_end: start + WINDOW,
@@ -72,11 +71,9 @@ impl Tape {
         self.add(now, event, false);
     }
 
-    /// Adds an event, and returns it unless the tape is off.
-    fn add(&mut self, now: Instant, event: Event, is_skipped: bool) -> Option<&mut Seen> {
-        let seen = self.observer.as_mut()?.see(Entry::new(now - self.start, event));
-        self.entries.push(Seen { is_skipped, ..seen });
-        self.entries.last_mut()
+    fn add(&mut self, now: Instant, event: Event, is_skipped: bool) -> &mut Seen {
+        let seen = self.observer.see(Entry::new(now - self.start, event));
+        self.entries.push_mut(Seen { is_skipped, ..seen })
     }
 
     /// Takes the next event about a message.
@@ -93,8 +90,7 @@ impl Tape {
                 self.tickets.get(&key).copied()
             }
         };
-        let Some(Ticket { number: id, is_skipped }) = ticket.filter(|_| self.observer.is_some())
-        else {
+        let Some(Ticket { number: id, is_skipped }) = ticket else {
             return;
         };
         let sent = || {
@@ -103,17 +99,16 @@ impl Tape {
             Event::Sent { id, from, to, body, copy: envelope.is_copy, purpose: None, source: None }
         };
         // Only the observer needs the whole body.
-        if let Some(seen) = self.add(now, Event::of(*transition, id, sent), is_skipped)
-            && let Event::Sent { body, .. } = &mut seen.entry.event
-        {
+        let seen = self.add(now, Event::of(*transition, id, sent), is_skipped);
+        if let Event::Sent { body, .. } = &mut seen.entry.event {
             *body = if is_skipped { String::new() } else { shortened(message.body()) };
         }
     }
 
     /// The content of the message that has just been recorded. It has this type and this receiver.
     pub(super) fn last_content<'a>(&self, kind: &'a str, to: usize) -> Content<'a> {
-        match self.observer.as_ref().zip(self.entries.last().and_then(|it| it.meaning.as_ref())) {
-            Some((observer, meaning)) => observer.content(kind, to, meaning),
+        match self.entries.last().and_then(|it| it.meaning.as_ref()) {
+            Some(meaning) => self.observer.content(kind, to, meaning),
             None => Content::new(kind, Role::Other, std::iter::empty()),
         }
     }
@@ -135,15 +130,15 @@ impl Tape {
 
     /// Records how a node's list of values differs from its previous one.
     pub(super) fn listed(&mut self, now: Instant, place: usize, list: &[String]) {
-        let events = self.observer.as_mut().map(|observer| observer.compare(place, list));
-        events.into_iter().flatten().for_each(|event| self.push(now, event));
+        let events = self.observer.compare(place, list);
+        events.into_iter().for_each(|event| self.push(now, event));
     }
 
     pub(super) fn stderr(&mut self, now: Instant, place: usize, name: &str, line: &str) {
         self.lines[place] += 1;
         if self.lines[place] > LINES_MAX {
             self.skipped_lines += 1;
-        } else if self.observer.is_some() {
+        } else {
             self.push(now, Event::Stderr { node: name.into(), line: shortened(line.as_bytes()) });
         }
     }
@@ -182,7 +177,7 @@ mod tests {
     fn a_flood_is_counted_instead_of_recorded() {
         let now = Instant::START;
         let head = Recording::new("", vec!["n1".into(), "n2".into()], None).head;
-        let mut tape = Tape::new(Some(&head), now, 2);
+        let mut tape = Tape::new(&head, now, 2);
         let mut wire = Wire::new(Network::new(2, Latency::default(), 1));
         let message = Message::of_body("n1", "n2", b"{}");
         let mut sent = || wire.begin(now, Address::Node(0), Address::Node(1), message.clone());

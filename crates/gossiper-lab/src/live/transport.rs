@@ -111,8 +111,8 @@ impl Cluster {
                         lines::delivered(id, &it.src, &it.dest, it.body()),
                     );
                 }
-                Transition::Dropped(cause) => {
-                    let (line, reason) = (it.line, cause.reason());
+                Transition::Dropped(reason) => {
+                    let line = it.line;
                     self.happened.push(Event::Dropped { from, to, line, reason });
                 }
                 Transition::Sent | Transition::Held | Transition::Resumed => {}

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::dialect::Role;
 use crate::fault::{Lose, Rule, Rules};
-use crate::testbed::{self, Cause, Change, SourceLine, Transition};
+use crate::network::DropReason;
+use crate::testbed::{self, Change, SourceLine, Transition};
 
 /// An event and its time.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -50,7 +51,7 @@ pub enum Event {
     /// The receiver has got a message.
     Delivered { id: u64 },
     /// A message will never arrive.
-    Dropped { id: u64, cause: Cause },
+    Dropped { id: u64, cause: DropReason },
     /// A message has been stopped in flight.
     Held { id: u64 },
     /// A held message travels on.

@@ -34,7 +34,7 @@ pub use self::meaning::{Form, Meaning, Route, Seen, notation};
 pub use self::observer::Observer;
 pub use self::of_run::Loss;
 use crate::input;
-pub use crate::testbed::Cause;
+use crate::network::DropReason;
 use crate::testbed::Clock;
 
 /// The most nodes that a page shows. Nobody could watch more.
@@ -113,7 +113,7 @@ pub enum Fate {
     /// It arrived at this time.
     Delivered(Duration),
     /// It was dropped at this time.
-    Dropped(Duration, Cause),
+    Dropped(Duration, DropReason),
     /// It was still in flight at the end.
     InFlight,
 }
@@ -267,7 +267,7 @@ mod tests {
             Some(Mark { rule: text.into(), detail: text.into(), messages: vec![2] });
         recording.script = vec!["nodes 2 none".into(), "n1 broadcast 42".into()];
         recording.message(1, ms(1), "c1", "n1", text, Fate::Delivered(ms(1)));
-        recording.message(2, ms(2), "n1", "n2", "{}", Fate::Dropped(ms(3), Cause::Cut));
+        recording.message(2, ms(2), "n1", "n2", "{}", Fate::Dropped(ms(3), DropReason::Cut));
         recording.push(ms(4), Event::Stderr { node: "n1".into(), line: text.into() });
         recording.push(ms(5), Event::Network(Faults { loss: 0.5, ..Faults::default() }));
         recording

@@ -16,9 +16,9 @@ use serde_json::value::RawValue;
 
 use self::facts::Followed;
 use self::holdings::Holdings;
-use super::{Cause, Event, Mark, NODES_MAX, Recording};
+use super::{Event, Mark, NODES_MAX, Recording};
 use crate::fault::{Change, FaultPlan, FaultState, Rules};
-use crate::network::{Latency, Network};
+use crate::network::{DropReason, Latency, Network};
 use crate::testbed::{self, Wire};
 use crate::topology::Topology;
 
@@ -260,7 +260,7 @@ fn add_messages(
             Event::Sent { id, from: src, to: dest, body, copy, purpose: None, source: None };
         recording.push(time(sent_ms), event);
         if let Some(ended_ms) = ended_ms {
-            let cause = serde_json::from_value::<Cause>(fate.into());
+            let cause = serde_json::from_value::<DropReason>(fate.into());
             let event = cause.map_or(Event::Delivered { id }, |cause| Event::Dropped { id, cause });
             recording.push(time(ended_ms.max(sent_ms)), event);
         }

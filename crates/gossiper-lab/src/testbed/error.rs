@@ -12,7 +12,7 @@ const LISTED_MAX: usize = 16;
 
 /// Why a run can't take place.
 #[derive(Debug)]
-pub enum HostError {
+pub enum Error {
     /// The program can't be started.
     Start {
         /// The program.
@@ -34,9 +34,11 @@ pub enum HostError {
         /// The reason.
         error: io::Error,
     },
+    /// A node has left virtual time. The run is void, and can be repeated in real time.
+    Escaped(Escape),
 }
 
-impl fmt::Display for HostError {
+impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Start { program, .. } if Path::new(program).is_dir() => {
@@ -81,6 +83,7 @@ impl fmt::Display for HostError {
                  the hard limit (ulimit -Hn), or take fewer nodes"
             ),
             Self::System { what, error } => write!(f, "cannot {what}: {error}"),
+            Self::Escaped(why) => write!(f, "cannot use virtual time: {why}"),
         }
     }
 }
@@ -117,18 +120,18 @@ fn as_text_file(program: &str) -> Option<(String, &str)> {
     is_misnamed.then_some((saved, meant))
 }
 
-impl std::error::Error for HostError {
+impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
             Self::Start { error, .. } | Self::System { error, .. } => Some(error),
-            Self::TooManyNodes { .. } => None,
+            Self::TooManyNodes { .. } | Self::Escaped(_) => None,
         }
     }
 }
 
 /// Creates an error about a failed operation.
-pub(crate) fn system(what: &'static str) -> impl Fn(io::Error) -> HostError {
-    move |error| HostError::System { what, error }
+pub(crate) fn system(what: &'static str) -> impl Fn(io::Error) -> Error {
+    move |error| Error::System { what, error }
 }
 
 /// Why a program can't run in virtual time. It is shown as a clause: "it uses a socket". An escape
@@ -189,33 +192,8 @@ impl fmt::Display for Escape {
     }
 }
 
-/// Why a host can't go on.
-#[derive(Debug)]
-pub enum Error {
-    /// The system has refused something.
-    Host(HostError),
-    /// A node has left virtual time. The run is void, and can be repeated in real time.
-    Escaped(Escape),
-}
-
-impl From<HostError> for Error {
-    fn from(error: HostError) -> Self {
-        Self::Host(error)
-    }
-}
-
 impl From<Escape> for Error {
     fn from(escape: Escape) -> Self {
         Self::Escaped(escape)
-    }
-}
-
-impl Error {
-    /// The error for interfaces that are older than virtual time.
-    pub(crate) fn into_host_error(self) -> HostError {
-        match self {
-            Self::Host(error) => error,
-            Self::Escaped(why) => system("use virtual time")(io::Error::other(why.to_string())),
-        }
     }
 }

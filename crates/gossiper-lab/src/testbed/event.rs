@@ -12,7 +12,6 @@
 use std::collections::BTreeSet;
 
 use gossiper_core::Instant;
-use serde::{Deserialize, Serialize};
 
 use crate::fault::Rules;
 use crate::network::{DropReason, Envelope, Latency};
@@ -44,46 +43,7 @@ pub(crate) enum Transition {
     /// The receiver gets the message now.
     Delivered,
     /// The message will never arrive.
-    Dropped(Cause),
-}
-
-/// Why a message never arrived.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Cause {
-    /// The link was cut.
-    Cut,
-    /// The network lost it.
-    Loss,
-    /// The receiver was down.
-    Down,
-    /// Too many messages were in flight.
-    Overflow,
-    /// The user or the checker chose to drop it.
-    Choice,
-}
-
-impl From<DropReason> for Cause {
-    fn from(reason: DropReason) -> Self {
-        match reason {
-            DropReason::Cut => Self::Cut,
-            DropReason::Loss => Self::Loss,
-            DropReason::Down => Self::Down,
-            DropReason::Overflow => Self::Overflow,
-        }
-    }
-}
-
-impl Cause {
-    /// The nearest reason that the released types have.
-    pub(crate) fn reason(self) -> DropReason {
-        match self {
-            Self::Cut => DropReason::Cut,
-            Self::Loss | Self::Choice => DropReason::Loss,
-            Self::Down => DropReason::Down,
-            Self::Overflow => DropReason::Overflow,
-        }
-    }
+    Dropped(DropReason),
 }
 
 /// A change of the cluster. Nodes are given by index.

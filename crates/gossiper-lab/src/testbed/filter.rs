@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::event::Cause;
 use crate::dialect::{Dialect, Role, Value, ValueId};
 use crate::fault::{Rule, Rules};
+use crate::network::DropReason;
 
 /// The facts that the interpreter has found in a message between nodes.
 #[derive(Clone, Debug)]
@@ -79,13 +79,13 @@ impl ContentFilter {
         (from, to): (usize, usize),
         may_arrive: bool,
         content: &Content<'_>,
-    ) -> Option<Cause> {
+    ) -> Option<DropReason> {
         let lost = rules.iter().find_map(|rule| match (rule, content.role) {
             (Rule::Lose(lose), role) => {
-                lose.matches(from, to, content.kind, role).then_some(Cause::Choice)
+                lose.matches(from, to, content.kind, role).then_some(DropReason::Choice)
             }
             (Rule::Copies(most), Role::Push) => {
-                (content.copies >= *most).then_some(Cause::Overflow)
+                (content.copies >= *most).then_some(DropReason::Overflow)
             }
             _ => None,
         });
@@ -96,7 +96,7 @@ impl ContentFilter {
             (Rule::SingleFile, Role::Push) => {
                 let (value, is_known) = content.least.as_ref()?;
                 if *is_known || self.heads.get(value).is_some_and(|&head| head != from) {
-                    return Some(Cause::Choice);
+                    return Some(DropReason::Choice);
                 }
                 self.heads.insert(value.clone(), to);
                 None
@@ -105,7 +105,7 @@ impl ContentFilter {
                 let spent = self.spent.entry(to).or_default();
                 let is_spent = *spent >= *budget;
                 *spent += 1 + content.values.pow(2) / 1000;
-                is_spent.then_some(Cause::Overflow)
+                is_spent.then_some(DropReason::Overflow)
             }
             _ => None,
         })
@@ -138,7 +138,7 @@ mod tests {
         let (mut filter, rules) = (ContentFilter::default(), rules(&[Rule::SingleFile]));
         let pushes = [((0, 1), None), ((0, 2), None), ((1, 0), Some(1)), ((1, 2), None)];
         let causes = pushes.map(|(link, has)| filter.stops(&rules, link, true, &push([has, None])));
-        assert_eq!(causes, [None, Some(Cause::Choice), Some(Cause::Choice), None]);
+        assert_eq!(causes, [None, Some(DropReason::Choice), Some(DropReason::Choice), None]);
         filter.forget_paths();
         assert_eq!(filter.stops(&rules, (0, 3), true, &push([None; 2])), None);
     }
@@ -149,7 +149,7 @@ mod tests {
         let (mut filter, rules) = (ContentFilter::default(), rules(&[Rule::SingleFile, lose]));
         let causes = [(1, true), (2, false), (3, true), (4, true)]
             .map(|(to, may_arrive)| filter.stops(&rules, (0, to), may_arrive, &push([None; 2])));
-        assert_eq!(causes, [Some(Cause::Choice), None, None, Some(Cause::Choice)]);
+        assert_eq!(causes, [Some(DropReason::Choice), None, None, Some(DropReason::Choice)]);
     }
 
     #[test]
@@ -160,7 +160,10 @@ mod tests {
         let [fresh, stale] = [3, 4].map(|copies| push([Some(9), Some(copies)]));
         let messages = [(1, &list), (1, &list), (2, &list), (1, &fresh), (1, &stale)];
         let causes = messages.map(|(to, content)| filter.stops(&rules, (0, to), true, content));
-        assert_eq!(causes, [None, Some(Cause::Overflow), None, None, Some(Cause::Overflow)]);
+        assert_eq!(
+            causes,
+            [None, Some(DropReason::Overflow), None, None, Some(DropReason::Overflow)]
+        );
         filter.renew_budgets();
         assert_eq!(filter.stops(&rules, (0, 1), true, &list), None);
     }

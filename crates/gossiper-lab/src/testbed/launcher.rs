@@ -9,7 +9,6 @@ use super::python::Python;
 use super::{Escape, os};
 
 /// The hidden command of the program `gossiper` that runs the crate gossiper-supervisor. It is internal.
-#[doc(hidden)]
 pub const SUPERVISE: &str = "supervise";
 
 #[derive(Clone, Debug)]

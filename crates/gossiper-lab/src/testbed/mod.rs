@@ -34,8 +34,7 @@ mod turns;
 mod wire;
 
 pub(crate) use self::error::system;
-pub use self::error::{Error, Escape, HostError};
-pub use self::event::Cause;
+pub use self::error::{Error, Escape};
 pub(crate) use self::event::{Change, Event, Faults, Key, MessageEvent, Transition, key};
 pub(crate) use self::filter::{Content, ContentFilter};
 pub use self::host::{Host, Output};

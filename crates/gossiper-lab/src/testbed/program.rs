@@ -106,7 +106,6 @@ impl Program {
 
     /// Sets whether [`Self::with_clock`] also accepts other languages, where the system has a supervisor.
     /// This is internal, because the running program must have the command [`SUPERVISE`](super::SUPERVISE).
-    #[doc(hidden)]
     #[must_use]
     pub fn with_supervisor(self, may_supervise: bool) -> Self {
         Self { may_supervise, ..self }
@@ -239,7 +238,6 @@ impl Program {
 
 /// A command as the user has typed it. A source that must be compiled starts through the hidden command
 /// `run` of this process's program, and this function leaves those two words out.
-#[doc(hidden)]
 pub fn as_typed(command: &[String]) -> &[String] {
     let is_own = |program: &str| env::current_exe().is_ok_and(|own| own == Path::new(program));
     match command {

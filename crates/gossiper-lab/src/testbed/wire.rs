@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use gossiper_core::Instant;
 
-use super::event::Cause;
 use super::event::{Event, Faults, Key, MessageEvent, Transition, key};
-use crate::network::{Address, Conditions as _, Envelope, Launch, Network, Outcome};
+use crate::network::{Address, Conditions as _, DropReason, Envelope, Launch, Network, Outcome};
 use crate::testbed::{Content, ContentFilter};
 
 /// A limit for the memory of the messages in flight, including held messages.
@@ -104,7 +103,7 @@ impl<M: Clone> Wire<M> {
         let filter = |link, may_arrive| {
             self.filter
                 .stops(rules, link, may_arrive, content)
-                .or(is_full.then_some(Cause::Overflow))
+                .or(is_full.then_some(DropReason::Overflow))
         };
         match self.network.launch(envelope, rules, filter) {
             Launch::Single => None,
@@ -136,7 +135,7 @@ impl<M: Clone> Wire<M> {
         for Outcome { at, dropped, envelope } in outcomes.drain(..) {
             match dropped {
                 None if self.faults.is_holding => self.put_on_hold(at, envelope),
-                _ => self.finish(at, envelope, dropped.map(Cause::from)),
+                _ => self.finish(at, envelope, dropped),
             }
         }
         self.outcomes = outcomes;
@@ -146,9 +145,9 @@ impl<M: Clone> Wire<M> {
         while let Some((due, envelope)) = self.resumed.pop_front_if(|(due, _)| *due <= now) {
             let cause = match (envelope.from, envelope.to) {
                 (Address::Node(from), Address::Node(to)) if self.faults.rules.is_cut(from, to) => {
-                    Some(Cause::Cut)
+                    Some(DropReason::Cut)
                 }
-                (_, Address::Node(to)) if self.network.is_down(to) => Some(Cause::Down),
+                (_, Address::Node(to)) if self.network.is_down(to) => Some(DropReason::Down),
                 _ => None,
             };
             self.finish(due, envelope, cause);
@@ -175,7 +174,7 @@ impl<M: Clone> Wire<M> {
         self.held.insert(key(&envelope), envelope);
     }
 
-    fn finish(&mut self, at: Instant, envelope: Envelope<M>, cause: Option<Cause>) {
+    fn finish(&mut self, at: Instant, envelope: Envelope<M>, cause: Option<DropReason>) {
         self.memory.bytes -= (self.memory.size_of)(&envelope.payload);
         self.report(at, cause.map_or(Transition::Delivered, Transition::Dropped), envelope);
     }
@@ -210,7 +209,7 @@ impl<M: Clone> Wire<M> {
 
     pub(crate) fn drop_held(&mut self, now: Instant, key: Key) {
         if let Some(envelope) = self.held.remove(&key) {
-            self.finish(now, envelope, Some(Cause::Choice));
+            self.finish(now, envelope, Some(DropReason::Choice));
         }
     }
 

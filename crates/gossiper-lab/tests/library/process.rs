@@ -15,6 +15,7 @@ use gossiper_lab::load::Workload;
 use gossiper_lab::network::{Distribution, Latency};
 use gossiper_lab::process::{self, Hosted, ProcessConfig, Report};
 use gossiper_lab::run::{About, Results, Run, RunConfig};
+use gossiper_lab::testbed::Program;
 use gossiper_lab::topology::Topology;
 use gossiper_lab::verdict::What;
 
@@ -93,8 +94,8 @@ fn play(
         log_net_send: false,
         log_net_recv: false,
     };
+    let program = Program::new(["/bin/sh", "-c", script].map(str::to_owned).to_vec());
     let process = ProcessConfig {
-        command: ["/bin/sh", "-c", script].map(str::to_owned).to_vec(),
         log_folder: scratch.0.clone(),
         reports_stderr: false,
         // All tests share this process.
@@ -103,7 +104,7 @@ fn play(
     let is_interrupted = AtomicBool::new(false);
     let begin = Instant::now();
     let run = Run::new(config, Box::new(std::io::sink())).unwrap();
-    process::play(run, &process, &is_interrupted, &mut |report| {
+    process::play(run, program, &process, &is_interrupted, &mut |report| {
         let Report::Tick(run, now) = report else { return };
         if let Some(main) = run.main_since()
             && is_seen(run, now - main)

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use gossiper_lab::fault::{Intensity, Kind, PlanConfig, Target};
 use gossiper_lab::load::Workload;
 use gossiper_lab::network::Latency;
-use gossiper_lab::process::{ProcessConfig, play_program};
+use gossiper_lab::process::{ProcessConfig, play};
 use gossiper_lab::run::{About, Results, Run, RunConfig};
 use gossiper_lab::testbed::Forecast;
 use gossiper_lab::topology::Topology;
@@ -69,13 +69,12 @@ fn both(name: &str, config: &RunConfig) -> [(Results, String); 2] {
     let (program, journal) = (script.programs(Clock::Virtual).remove(0), script.0.join("net"));
     [program.clone(), program.without_forecasts()].map(|program| {
         let process = ProcessConfig {
-            command: Vec::new(),
             log_folder: script.0.join("logs"),
             reports_stderr: false,
             owns_children: false,
         };
         let run = Run::new(config.clone(), Box::new(fs::File::create(&journal).unwrap())).unwrap();
-        let hosted = play_program(run, program, &process, &AtomicBool::new(false), &mut |_| {});
+        let hosted = play(run, program, &process, &AtomicBool::new(false), &mut |_| {});
         let (results, _) = hosted.unwrap().run.finish(About::default());
         assert!(!results.is_crash, "{:?}", results.reasons);
         (results, fs::read_to_string(&journal).unwrap())

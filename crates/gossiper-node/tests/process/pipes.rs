@@ -104,12 +104,11 @@ fn the_log_names_the_nodes_that_get_a_value_around_a_silent_neighbor() {
 }
 
 #[test]
-fn a_flag_of_old_scripts_is_accepted_and_changes_nothing() {
-    let (node, mut stdin) = Node::start(&["--without", "relay,rounds", "--without=push"]);
+fn a_byte_order_mark_before_the_first_line_is_skipped() {
+    let (node, mut stdin) = Node::start(&[]);
     // Some editors put a byte order mark in front of a file.
     writeln!(stdin, "\u{feff}{INIT}").unwrap();
     drop(stdin);
     let (stdout, stderr, status) = node.finish();
     assert!(stdout.contains("init_ok") && status.success(), "{stdout}{stderr}");
-    assert!(stderr.contains("note: --without no longer changes anything\n"), "{stderr}");
 }

@@ -58,12 +58,9 @@ mod schedule;
 mod sides;
 mod state;
 
-#[doc(hidden)]
 pub use self::plan::{AT_MS_MAX, check as check_event};
 pub use self::plan::{Action, Direction, Event, Fault, FaultPlan, Group, Kind, PlanError, Shape};
-#[doc(hidden)]
 pub use self::rules::{Lose, Rule, Rules};
 pub use self::schedule::{Intensity, PlanConfig, Target};
-#[doc(hidden)]
 pub use self::sides::{draw_ring, draw_side};
 pub use self::state::{Applied, Change, FaultState};

@@ -12,7 +12,6 @@ use crate::seed::at_ms;
 pub(super) const EVENTS_MAX: usize = 100_000;
 
 /// Latest time of an event in ms: ten days.
-#[doc(hidden)]
 pub const AT_MS_MAX: u64 = 864_000_000;
 
 /// Largest factor of `slow`.
@@ -299,7 +298,6 @@ impl FaultPlan {
 }
 
 /// Checks a single event.
-#[doc(hidden)]
 pub fn check(event: &Event, nodes: usize) -> Result<(), String> {
     if event.at_ms > AT_MS_MAX {
         return Err(format!("{} ms is later than the ten days of a plan", event.at_ms));

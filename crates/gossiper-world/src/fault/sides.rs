@@ -5,7 +5,6 @@ use crate::seed::Stream;
 
 /// Draws one side of a partition. With three nodes or fewer, a minority third is empty, as in
 /// Maelstrom.
-#[doc(hidden)]
 pub fn draw_side(shape: Shape, nodes: usize, stream: &mut Stream) -> Vec<usize> {
     let size = match shape {
         Shape::One => nodes.min(1),
@@ -26,7 +25,6 @@ pub fn draw_side(shape: Shape, nodes: usize, stream: &mut Stream) -> Vec<usize> 
 /// cluster of one or two every node sees all. With more than five nodes, it is a growing random
 /// graph, in which two nodes may see the same majority. That happens in one of seven rings of eight
 /// nodes, and less often in larger ones.
-#[doc(hidden)]
 pub fn draw_ring(nodes: usize, stream: &mut Stream) -> Vec<Vec<usize>> {
     let mut sees = if nodes <= 5 { perfect(nodes, stream) } else { grown(nodes, stream) };
     sees.iter_mut().for_each(|list| list.sort_unstable());

@@ -119,7 +119,6 @@ impl FaultState {
     }
 
     /// The active faults of the network.
-    #[doc(hidden)]
     pub fn rules(&self) -> &Rules {
         &self.rules
     }

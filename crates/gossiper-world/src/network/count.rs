@@ -1,7 +1,10 @@
 //! Counts messages.
 
+use serde::{Deserialize, Serialize};
+
 /// Why a message never arrived.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum DropReason {
     /// The receiver was cut off from the sender when its input thread took the message.
     Cut,
@@ -11,11 +14,13 @@ pub enum DropReason {
     Down,
     /// The receiver's queue was full.
     Overflow,
+    /// The user or the checker chose to drop the message.
+    Choice,
 }
 
 impl DropReason {
     /// All reasons, in the order of their counters.
-    pub const ALL: [Self; 4] = [Self::Cut, Self::Loss, Self::Down, Self::Overflow];
+    pub const ALL: [Self; 5] = [Self::Cut, Self::Loss, Self::Down, Self::Overflow, Self::Choice];
 }
 
 /// Counts the messages of one or more links.
@@ -32,7 +37,7 @@ pub struct Count {
     /// Messages with a latency from the wide range.
     pub reordered: u64,
     /// Never delivered, including duplicates, in the order of [`DropReason::ALL`].
-    pub dropped: [u64; 4],
+    pub dropped: [u64; DropReason::ALL.len()],
 }
 
 impl Count {

@@ -6,7 +6,6 @@ use super::{Address, Conditions, Envelope, Network, ms};
 
 impl<M: Clone> Network<M> {
     /// A message between nodes that is sent at `now` or later isn't due before this time.
-    #[doc(hidden)]
     pub fn certain_until(&self, now: Instant, conditions: &impl Conditions) -> Instant {
         let least_ms = f64::from(self.latency.least_ms()) * conditions.latency_factor();
         if conditions.reorder() > 0.0 { now } else { now + ms(least_ms as u64) }
@@ -14,7 +13,6 @@ impl<M: Clone> Network<M> {
 
     /// The messages in flight to a node, each with the time of its delivery, if the conditions stay, and
     /// no new message is due earlier.
-    #[doc(hidden)]
     pub fn deliveries(
         &self,
         node: usize,

@@ -79,7 +79,6 @@ impl Latency {
     }
 
     /// As it is parsed, with the distribution if there is a mean.
-    #[doc(hidden)]
     pub fn spelled(self) -> (String, Option<Distribution>) {
         match self.distribution {
             Distribution::Range { least_ms, most_ms } => (format!("{least_ms}..{most_ms}"), None),
@@ -89,7 +88,6 @@ impl Latency {
     }
 
     /// The latency from one node to another. It only depends on them if it is `world`.
-    #[doc(hidden)]
     pub fn between(self, from: usize, to: usize) -> Self {
         if self.distribution != Distribution::World {
             return self;
@@ -99,7 +97,6 @@ impl Latency {
     }
 
     /// The shortest possible latency, without reordering.
-    #[doc(hidden)]
     pub fn least_ms(self) -> u32 {
         match self.distribution {
             Distribution::Constant => self.mean_ms,
@@ -136,7 +133,6 @@ impl Latency {
     }
 
     /// The mean latency of reordered messages in ms.
-    #[doc(hidden)]
     pub fn reordered_mean_ms(self, factor: f64) -> f64 {
         let mean = (f64::from(self.mean_ms) * factor).max(REORDER_MEAN_MS_MIN);
         mean * REORDER_MEANS_MAX / 2.0
@@ -174,7 +170,6 @@ impl fmt::Display for Distribution {
 const WORLD_MEAN_MS: u32 = 45;
 
 /// The longest latency of `world`, in ms.
-#[doc(hidden)]
 pub const WORLD_MS_MAX: u32 = world::MOST_MS;
 
 /// The longest latency that can be parsed, in ms: a minute.

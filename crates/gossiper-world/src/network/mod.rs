@@ -45,7 +45,6 @@ pub(crate) use self::chance::Chance;
 use self::count::Counts;
 pub use self::count::{Count, DropReason};
 use self::inbox::Inbox;
-#[doc(hidden)]
 pub use self::latency::WORLD_MS_MAX;
 pub use self::latency::{Distribution, LATENCY_MS_MAX, Latency};
 pub(crate) use self::sites::WITHIN_SITE_MS;
@@ -133,7 +132,6 @@ pub struct Outcome<M> {
 }
 
 /// The immediate result of sending a message.
-#[doc(hidden)]
 pub enum Launch<M, C> {
     /// It will have an [`Outcome`].
     Single,
@@ -182,7 +180,6 @@ impl<M: Clone> Network<M> {
     /// The same network without Maelstrom's input threads. The fate of a message is then certain when
     /// it is sent: a dead receiver or a cut drops it first, and otherwise it arrives exactly when it is
     /// due, unless it is lost.
-    #[doc(hidden)]
     pub fn without_input_threads(self) -> Self {
         Self { has_input_threads: false, ..self }
     }
@@ -207,7 +204,6 @@ impl<M: Clone> Network<M> {
     }
 
     /// Numbers a message that is sent now.
-    #[doc(hidden)]
     pub fn envelope(
         &mut self,
         now: Instant,
@@ -221,7 +217,6 @@ impl<M: Clone> Network<M> {
     /// Sends a numbered message. Unless a message between nodes is dropped at once, `filter` may stop
     /// it. `filter` gets the link, and whether that link is whole and its receiver up. The message has
     /// had its random draw by then, so a filter changes the fate of no other message.
-    #[doc(hidden)]
     pub fn launch<C>(
         &mut self,
         mut envelope: Envelope<M>,
@@ -265,19 +260,16 @@ impl<M: Clone> Network<M> {
     }
 
     /// The latency of messages that are sent now.
-    #[doc(hidden)]
     pub fn latency(&self) -> Latency {
         self.latency
     }
 
     /// Whether a node has been killed, and not revived.
-    #[doc(hidden)]
     pub fn is_down(&self, node: usize) -> bool {
         self.inboxes[node].is_down
     }
 
     /// Sets the latency of messages that are sent from now on.
-    #[doc(hidden)]
     pub fn set_latency(&mut self, latency: Latency) {
         self.latency = latency;
     }

@@ -43,7 +43,6 @@ impl Sites {
     }
 
     /// The latency from one node to another, if `far` is that between sites.
-    #[doc(hidden)]
     pub fn between(self, far: Latency, from: usize, to: usize) -> Latency {
         if self.of(from) == self.of(to) {
             Latency::range(WITHIN_SITE_MS, WITHIN_SITE_MS)
@@ -93,7 +92,6 @@ impl Zoning {
     }
 
     /// The zones that this many nodes know.
-    #[doc(hidden)]
     pub fn told(self, nodes: usize) -> Zones {
         let known = if self.is_known { 0..nodes } else { 0..0 };
         Zones::new(known.map(|node| (NodeId(node as u64), Zone(self.sites.of(node) as u64))))

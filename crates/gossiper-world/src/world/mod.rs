@@ -20,8 +20,6 @@
 //!
 //! Of simultaneous events, faults come first, then the owner's calls, then messages and wake-ups in
 //! the order in which they were planned. Players answer in no time.
-//!
-//! This module isn't part of the released interface, and may change at any time.
 
 mod queue;
 #[cfg(test)]

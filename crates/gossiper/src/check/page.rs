@@ -5,7 +5,7 @@ use std::io::sink;
 use std::path::PathBuf;
 
 use gossiper_lab::check::results::{News, Phase};
-use gossiper_lab::check::{Options, Program, Scope, Search, Task, Verdict, search_tasks};
+use gossiper_lab::check::{Options, Program, Scope, Search, Task, Verdict, run_tasks};
 use gossiper_lab::testbed::os::worker::call;
 use gossiper_lab::testbed::{Error, Escape};
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result<u8, Failure> {
         ..Search::default()
     };
     tell(json!({ "kind": "criteria", "criteria": criteria(task).map_err(bad)? }));
-    let ending = match search_tasks(&files, &program, &options, scope, search, &mut sink()) {
+    let ending = match run_tasks(&files, &program, &options, scope, search, &mut sink()) {
         Ok(results) => {
             if let Some(file) = results.rulings.iter().find_map(|it| it.saved.as_deref()) {
                 let (json, loses_gossip) = (play::page::recording(file)?, task.loses_gossip());
@@ -47,7 +47,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result<u8, Failure> {
             }
         }
         Err(Error::Escaped(why)) => escaped(&why),
-        Err(Error::Host(error)) => return Err(crash(error)),
+        Err(error) => return Err(crash(error)),
     };
     call::<()>(("end", ending));
     Ok(0)

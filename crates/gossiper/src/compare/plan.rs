@@ -91,12 +91,8 @@ pub(super) fn play(
     stop: &AtomicBool,
     mut on_settled: impl FnMut(),
 ) -> Result<Outcome, Failure> {
-    let config = ProcessConfig {
-        command: job.program.command().to_vec(),
-        log_folder: logs.to_owned(),
-        reports_stderr: false,
-        owns_children: false,
-    };
+    let config =
+        ProcessConfig { log_folder: logs.to_owned(), reports_stderr: false, owns_children: false };
     let run = design.run_from(job.first_name, &job.setting, job.seed).map_err(crash)?;
     let mut observe = |report: Report<'_>| {
         if let Report::Tick(run, now) = report
@@ -105,7 +101,7 @@ pub(super) fn play(
             on_settled();
         }
     };
-    let hosted = process::play_program(run, job.program.clone(), &config, stop, &mut observe)
+    let hosted = process::play(run, job.program.clone(), &config, stop, &mut observe)
         .map_err(|error| clock.failure(job.name, error))?;
     let measured = compare::measure(hosted.run, hosted.lateness_ms);
     Ok(Some(measured).filter(|it| it.is_ok() || !stop.load(Ordering::Relaxed)))

@@ -12,8 +12,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use gossiper_lab::compare::Design;
-use gossiper_lab::process;
-use gossiper_lab::testbed::Strays;
+use gossiper_lab::testbed::{self, Strays};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::plan::{Job, Outcome, play};
@@ -30,7 +29,7 @@ pub(super) fn play_all(
     stop: &AtomicBool,
 ) -> Result<Vec<Outcome>, Failure> {
     let nodes = jobs.iter().map(|job| job.setting.nodes).max().unwrap_or_default();
-    process::allow_files_for((nodes + 1) * threads).map_err(crash)?;
+    testbed::allow_files_for((nodes + 1) * threads).map_err(crash)?;
     let _strays = Strays::adopt();
     let logs = std::env::temp_dir().join(format!("gossiper-compare-{}", std::process::id()));
     // The first seed of every row comes first, so that a broken program shows early.

@@ -76,7 +76,6 @@ impl ClockArgs {
             _ => "--virtual",
         };
         match error {
-            Error::Host(error) => crash(error),
             Error::Escaped(why) => {
                 let text = format!(
                     "{name} cannot run in virtual time, because {why}. Leave out {flags} to run it \
@@ -84,6 +83,7 @@ impl ClockArgs {
                 );
                 escaped(why, text)
             }
+            error => crash(error),
         }
     }
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use gossiper_core::Instant;
 use gossiper_lab::dialect::Role;
-use gossiper_lab::process::Cluster;
-use gossiper_lab::recording::Cause;
+use gossiper_lab::live::Cluster;
+use gossiper_lab::network::DropReason;
 use gossiper_lab::recording::Meaning;
 use gossiper_lab::text;
 
@@ -172,7 +172,7 @@ impl Story {
 
     /// A message will never arrive. Reports it if it was a push with a new value for a running
     /// node.
-    pub(super) fn on_dropped(&self, message: &Meaning, cause: Cause) -> Option<String> {
+    pub(super) fn on_dropped(&self, message: &Meaning, cause: DropReason) -> Option<String> {
         let (from, to) = message.from.zip(message.to)?;
         let lacking = message.carried.iter().filter(|value| !self.has(to, value));
         let values: Vec<&str> = lacking.map(String::as_str).collect();
@@ -181,10 +181,10 @@ impl Story {
         }
         let (from, to) = (&self.names[from], &self.names[to]);
         let why = match cause {
-            Cause::Cut => format!("the link from {from} is cut"),
-            Cause::Loss | Cause::Choice => format!("the message from {from} was lost"),
-            Cause::Down => return None,
-            Cause::Overflow => "too many messages wait for it".into(),
+            DropReason::Cut => format!("the link from {from} is cut"),
+            DropReason::Loss | DropReason::Choice => format!("the message from {from} was lost"),
+            DropReason::Down => return None,
+            DropReason::Overflow => "too many messages wait for it".into(),
         };
         Some(format!("{} didn't reach {to}: {why}", values.join(", ")))
     }

@@ -375,12 +375,6 @@ pub(crate) struct SimArgs {
         help_heading = SWARM
     )]
     pub(super) trace: bool,
-
-    // Old scripts have these two.
-    #[arg(long, hide = true)]
-    pub(crate) overlay: Option<String>,
-    #[arg(long, hide = true)]
-    pub(crate) warmup: Option<String>,
 }
 
 /// How long a run goes on by default.

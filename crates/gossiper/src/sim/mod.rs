@@ -18,8 +18,8 @@ use gossiper_lab::input;
 use gossiper_lab::network::{Latency, Sites};
 use gossiper_lab::simulation::report::{Comparison, Wrong, comparison_page};
 use gossiper_lab::simulation::{
-    self, Cluster, Crossed, LoadPlan, Results, Scenario, ScenarioError, Trouble, ZONED_NODES_MAX,
-    Zoning, strategy_name,
+    self, Cluster, LoadPlan, Results, Scenario, ScenarioError, Trouble, ZONED_NODES_MAX, Zoning,
+    strategy_name,
 };
 use gossiper_lab::topology::Topology;
 use gossiper_maelstrom::{Config, Strategy};
@@ -30,12 +30,6 @@ use crate::exit::{self, Failure, bad, crash};
 
 /// Runs the command.
 pub(crate) fn run(args: &SimArgs) -> ExitCode {
-    // Old scripts have these flags.
-    for (flag, value) in [("--overlay", &args.overlay), ("--warmup", &args.warmup)] {
-        if value.is_some() {
-            crate::flags::note(&format!("{flag} no longer changes anything"));
-        }
-    }
     exit::with(try_run(args))
 }
 
@@ -127,17 +121,15 @@ fn try_run(args: &SimArgs) -> Result<u8, Failure> {
         let comparison = Comparison::play(&scenario, strategies, &wrong, play);
         let comparison = comparison.map_err(bad)?;
         let page = comparison_page(&comparison, &command_line(Some(seed)));
-        show(args, &comparison.cases[0].runs, &[])?;
+        show(args, &comparison.cases[0].runs)?;
         write_report(path, &page)?;
         return Ok(exit_code(comparison.cases.iter().flat_map(|case| &case.runs)));
     }
-    let (mut results, mut crossed) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
     for scenario in scenarios {
-        let cluster = play(args, scenario).map_err(bad)?;
-        results.push(cluster.results());
-        crossed.extend(cluster.crossed());
+        results.push(play(args, scenario).map_err(bad)?.results());
     }
-    show(args, &results, &crossed)?;
+    show(args, &results)?;
     Ok(exit_code(results.iter()))
 }
 
@@ -182,12 +174,8 @@ fn config(args: &SimArgs, strategy: Strategy) -> Config {
 }
 
 /// Prints the results.
-fn show(args: &SimArgs, results: &[Results], crossed: &[Crossed]) -> Result<(), Failure> {
-    print(&match args.json {
-        true if crossed.is_empty() => simulation::json(results),
-        true => simulation::json_with_zones(results, crossed),
-        false => table::table(results, crossed),
-    })
+fn show(args: &SimArgs, results: &[Results]) -> Result<(), Failure> {
+    print(&if args.json { simulation::json(results) } else { table::table(results) })
 }
 
 /// Checks before a run whether its file can be written. Leaves no new file behind.

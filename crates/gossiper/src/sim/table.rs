@@ -100,7 +100,7 @@ fn given(args: &SimArgs) -> String {
 }
 
 /// The table of figures.
-pub(super) fn table(results: &[Results], crossed: &[Crossed]) -> String {
+pub(super) fn table(results: &[Results]) -> String {
     let mut text = String::new();
     let names = results.iter().map(|run| run.strategy.to_owned());
     row(&mut text, "", &names.collect::<Vec<_>>());
@@ -113,6 +113,7 @@ pub(super) fn table(results: &[Results], crossed: &[Crossed]) -> String {
         text.push('\n');
         row(&mut text, name, &cells);
     }
+    let crossed = Vec::from_iter(results.iter().filter_map(|run| run.between_zones));
     if let Some(Crossed { zones, .. }) = crossed.first() {
         let _ = write!(text, "\n\nbetween {}", counted(*zones, "zone"));
         for (name, cell) in ZONE_ROWS {

@@ -9,7 +9,7 @@ use gossiper_lab::load::{RATE_HZ_MAX, Workload};
 use gossiper_lab::network::{Distribution, Latency};
 use gossiper_lab::topology::Topology;
 
-use super::challenge::{ChallengeArg, WorkloadArg};
+use super::challenge::ChallengeArg;
 use crate::flags::{ClockArgs, NodeNames, seconds, seconds_or_zero};
 use crate::{exit, program};
 
@@ -104,7 +104,7 @@ pub(crate) struct TestArgs {
 
     /// The clients' requests: broadcast (and read), echo, or unique-ids [default: broadcast]
     #[arg(short, long, help_heading = LOAD)]
-    pub(super) workload: Option<WorkloadArg>,
+    pub(super) workload: Option<Workload>,
 
     /// Client workers: a number, or a multiple of the nodes such as 2n
     #[arg(long, value_name = "N", default_value = "1n", help_heading = LOAD)]
@@ -218,7 +218,7 @@ impl TestArgs {
             ("--rate", self.rate.is_some()),
             ("--latency", self.latency.is_some()),
             ("--latency-dist", self.latency_dist != Distribution::Constant),
-            ("--workload", self.workload() != WorkloadArg::Other(Workload::Broadcast)),
+            ("--workload", self.workload() != Workload::Broadcast),
             ("--quiet", self.quiet.is_some()),
             ("--nemesis", !self.nemesis.is_empty()),
             ("--nemesis-target", self.nemesis_target.is_some()),
@@ -246,9 +246,9 @@ impl TestArgs {
     }
 
     /// The clients' requests.
-    pub(super) fn workload(&self) -> WorkloadArg {
+    pub(super) fn workload(&self) -> Workload {
         let of_challenge = self.challenge.map(ChallengeArg::workload);
-        self.workload.or(of_challenge).unwrap_or(WorkloadArg::Other(Workload::Broadcast))
+        self.workload.or(of_challenge).unwrap_or(Workload::Broadcast)
     }
 }
 

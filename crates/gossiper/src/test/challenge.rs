@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use gossiper_lab::challenge::{Challenge, Outcome, Parameters, Partition};
-use gossiper_lab::load::{UNIQUE_IDS, Workload};
+use gossiper_lab::load::Workload;
 
 /// A challenge of Gossip Glomers.
 #[derive(Clone, Copy, Debug)]
@@ -32,10 +32,10 @@ impl ChallengeArg {
         }
     }
 
-    pub(super) fn workload(self) -> WorkloadArg {
+    pub(super) fn workload(self) -> Workload {
         match self {
-            Self::UniqueIds => WorkloadArg::UniqueIds,
-            _ => WorkloadArg::Other(Workload::Broadcast),
+            Self::UniqueIds => Workload::UniqueIds,
+            _ => Workload::Broadcast,
         }
     }
 
@@ -108,44 +108,6 @@ impl FromStr for ChallengeArg {
             _ => name.parse().map(Self::Broadcast).map_err(|error: String| {
                 format!("{error}; 3 runs all five, challenge 2 is about unique ids, and challenge 1 is -w echo")
             }),
-        }
-    }
-}
-
-/// The clients' requests.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum WorkloadArg {
-    UniqueIds,
-    Other(Workload),
-}
-
-impl WorkloadArg {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::UniqueIds => UNIQUE_IDS,
-            Self::Other(workload) => workload.name(),
-        }
-    }
-}
-
-impl fmt::Display for WorkloadArg {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-impl FromStr for WorkloadArg {
-    type Err = String;
-
-    fn from_str(name: &str) -> Result<Self, String> {
-        let other = Workload::ALL.into_iter().find(|workload| workload.name() == name);
-        match other {
-            Some(workload) => Ok(Self::Other(workload)),
-            None if name == UNIQUE_IDS => Ok(Self::UniqueIds),
-            None => Err(format!(
-                "no workload is called {name:?}: broadcast, echo, or unique-ids (Maelstrom's others \
-                 are not offered)"
-            )),
         }
     }
 }

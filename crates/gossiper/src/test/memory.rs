@@ -18,10 +18,7 @@ pub(super) fn settings<'a>(words: impl Iterator<Item = &'a str>) -> Result<Setti
         format!("the arguments of the node: {}", text.trim_start_matches("error: ").trim_end())
     })?;
     match cli.command {
-        Command::Node(args) => {
-            args.note_idle_flags();
-            args.settings().map_err(|why| why.to_string())
-        }
+        Command::Node(args) => args.settings().map_err(|why| why.to_string()),
         _ => Err("only a node can be played".into()),
     }
 }

@@ -24,7 +24,7 @@ use gossiper_lab::verdict::Verdict;
 use gossiper_maelstrom::Settings;
 
 pub(crate) use self::args::TestArgs;
-use self::challenge::{ChallengeArg, WorkloadArg};
+use self::challenge::ChallengeArg;
 use self::progress::Progress;
 use self::session::{Played, Session};
 use crate::exit::{self, Failure, bad, crash};
@@ -72,7 +72,7 @@ fn run_once(args: &TestArgs, program: &Program, seed: u64) -> Result<u8, Failure
     });
     progress.finish();
     let played = played?;
-    played.save(args)?;
+    played.save()?;
 
     let Played { results, files, folder } = played;
     folder.prune_store(args.keep);
@@ -146,9 +146,9 @@ impl Program {
     fn own(args: &TestArgs, seed: u64) -> Result<Self, String> {
         let workload = args.workload();
         let does = match workload {
-            WorkloadArg::Other(Workload::Broadcast) => None,
-            WorkloadArg::Other(Workload::Echo) => Some("echoes"),
-            WorkloadArg::UniqueIds => Some("generates ids"),
+            Workload::Broadcast => None,
+            Workload::Echo => Some("echoes"),
+            Workload::UniqueIds => Some("generates ids"),
         };
         if let Some(does) = does {
             return Err(format!(

@@ -5,12 +5,11 @@ use std::time::{Duration, SystemTime};
 use gossiper_lab::challenge::Parameters;
 use gossiper_lab::fault::{Event, FaultPlan, Intensity, Kind, PlanConfig};
 use gossiper_lab::input;
-use gossiper_lab::load::Workload;
 use gossiper_lab::network::{Distribution, Latency};
 use gossiper_lab::run::{About, RunConfig};
 
 use super::args::TargetArg;
-use super::challenge::{ChallengeArg, WorkloadArg};
+use super::challenge::ChallengeArg;
 use super::{Program, TestArgs, kills};
 use crate::exit::{Failure, bad};
 use crate::flags::note;
@@ -31,10 +30,7 @@ pub(super) fn config(args: &TestArgs, seed: u64) -> Result<RunConfig, Failure> {
     let mean_ms = args.latency.or(preset.map(|preset| preset.latency_ms)).unwrap_or(0);
     let faults = fault_plan(args, &nodes, time_limit, seed)?;
     Ok(RunConfig {
-        workload: match args.workload() {
-            WorkloadArg::UniqueIds => Workload::Echo,
-            WorkloadArg::Other(workload) => workload,
-        },
+        workload: args.workload(),
         time_limit,
         rate_hz: args.rate.or(of_preset(|preset| preset.rate_hz)).unwrap_or(RATE_HZ),
         concurrency: args.concurrency.of(nodes.len()),
@@ -133,6 +129,7 @@ pub(super) fn about(
             }
             _ => None,
         },
+        clock: args.clock.clock(),
         started: humantime::format_rfc3339_seconds(started).to_string(),
         lateness_ms: Vec::new(),
     }

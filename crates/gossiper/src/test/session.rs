@@ -11,7 +11,7 @@ use gossiper_lab::run::{About, Files, Results, Run, RunConfig};
 use gossiper_lab::verdict::Verdict;
 use gossiper_lab::{in_memory, report, testbed};
 
-use super::challenge::{ChallengeArg, WorkloadArg};
+use super::challenge::ChallengeArg;
 use super::folder::Folder;
 use super::{Program, TestArgs, memory, plan, say_err};
 use crate::exit::{self, Failure, bad, crash};
@@ -67,23 +67,18 @@ impl<'a> Session<'a> {
         let outcome = args.challenge.and_then(unlimited);
         let net = File::create(folder.path().join("net.jsonl")).map_err(crash)?;
         let net = Box::new(BufWriter::with_capacity(JOURNAL_BUFFER_BYTES, net));
-        let run = match args.workload() {
-            WorkloadArg::UniqueIds => Run::with_unique_ids(config, net),
-            WorkloadArg::Other(_) => Run::new(config, net),
-        };
-        let run = run.map_err(bad).inspect_err(|_| folder.discard())?;
+        let run = Run::new(config, net).map_err(bad).inspect_err(|_| folder.discard())?;
         let hosted = if let Some(node) = &program.in_memory {
             let start = |_, starts| memory::InMemory::new(node, starts);
             let run = in_memory::play(run, start, stop, observer).run;
             Hosted { run, lateness_ms: Vec::new(), last_lines: Vec::new(), failure: None }
         } else {
             let process = ProcessConfig {
-                command: program.command.clone(),
                 log_folder: folder.path().join("node-logs"),
                 reports_stderr: args.log_stderr,
                 owns_children: is_alone,
             };
-            process::play_program(run, hosted, &process, stop, observer)
+            process::play(run, hosted, &process, stop, observer)
                 .map_err(|error| args.clock.failure(&program::shown(&program.command), error))
                 .inspect_err(|_| folder.discard())?
         };
@@ -97,9 +92,9 @@ impl<'a> Session<'a> {
 
 impl Played {
     /// Writes the run's files and its report.
-    pub(super) fn save(&self, args: &TestArgs) -> Result<(), Failure> {
+    pub(super) fn save(&self) -> Result<(), Failure> {
         let folder = self.folder.path();
-        self.results.write_with_clock(folder, args.clock.clock()).map_err(crash)?;
+        self.results.write(folder).map_err(crash)?;
         self.files.write(folder).map_err(crash)?;
         self.files.write_evidence(&self.results, folder).map_err(crash)?;
         // Without a report, there are still the results.

@@ -11,16 +11,11 @@ use gossiper_lab::testbed::Clock;
 use gossiper_lab::text::counted;
 use gossiper_lab::verdict::Verdict;
 
-use super::challenge::WorkloadArg;
 use super::outcome;
+use gossiper_lab::load::Workload;
 
 /// Describes the run before it starts, beginning with its seed.
-pub(super) fn head(
-    config: &RunConfig,
-    workload: WorkloadArg,
-    about: &About,
-    clock: Clock,
-) -> String {
+pub(super) fn head(config: &RunConfig, workload: Workload, about: &About, clock: Clock) -> String {
     let mut text = format!("seed {}\n", config.seed);
     let _ = write!(
         text,

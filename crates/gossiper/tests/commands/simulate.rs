@@ -393,16 +393,7 @@ fn the_plans_of_the_repository_are_plans() {
 }
 
 #[test]
-fn flags_and_keys_of_old_scripts_are_accepted_and_change_nothing() {
-    let run = ["--nodes", "9", "--strategy", "hybrid", "--seed", "1"];
-    let old = sim(&[&run[..], &["--overlay=learned", "--warmup", "30s"]].concat());
-    assert_eq!(old.stdout, sim(&run).stdout);
-    let notes = "note: --overlay no longer changes anything\n\
-                 note: --warmup no longer changes anything\n";
-    assert_eq!((old.status.code(), &*text(&old.stderr)), (Some(0), notes));
-    let help = text(&sim(&["--help"]).stdout);
-    assert!(!help.contains("--overlay") && !help.contains("--warmup"), "{help}");
-
+fn the_keys_of_saved_plans_are_accepted_and_change_nothing() {
     let path = std::env::temp_dir().join(format!("gossiper-old-plan-{}.toml", std::process::id()));
     let plan = "question = \"?\"\nnodes = 5\noverlay = [\"computed\", \"learned\"]\n";
     std::fs::write(&path, plan).unwrap();

@@ -107,7 +107,6 @@ impl Design {
     /// # Errors
     ///
     /// If a parameter is out of range.
-    #[doc(hidden)]
     pub fn run_from(&self, first: usize, setting: &Setting, seed: u64) -> Result<Run, String> {
         let faults = FaultPlan::new(setting.nodes, setting.faults(seed));
         let config = RunConfig {

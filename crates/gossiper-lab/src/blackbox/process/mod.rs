@@ -1,4 +1,11 @@
 //! Hosts a run with child processes: the loop between a [`Run`] and the testbed.
+//!
+//! [`play`] passes on the lines that nodes print, and carries out the run's [`Order`]s. It never blocks on a node: lines that
+//! a node doesn't read wait in the host.
+//!
+//! No node outlives the host, even if the host is killed, because a shell in the background kills
+//! the remaining nodes. Each node has its own process group. On Linux, the host also finds
+//! processes that have left their group.
 
 mod lateness;
 mod watch;
@@ -14,7 +21,7 @@ use self::lateness::Lateness;
 use self::watch::Watch;
 use crate::fault::Kind;
 use crate::run::{Order, Phase, Run};
-use crate::testbed::{Clock, Error, Host, HostError, Output, Program, system};
+use crate::testbed::{Clock, Error, Host, Output, Program, system};
 
 /// The longest wait. Afterwards, the host checks for interrupts, and reports progress.
 const TICK: Duration = Duration::from_millis(100);
@@ -24,8 +31,6 @@ const EXIT_GRACE: Duration = Duration::from_millis(200);
 /// The settings of the host.
 #[derive(Clone, Debug)]
 pub struct ProcessConfig {
-    /// The node program and its arguments.
-    pub command: Vec<String>,
     /// The folder for the nodes' stderr, one file per node; created if it doesn't exist.
     pub log_folder: PathBuf,
     /// Whether to report every line of the nodes' stderr, too.
@@ -57,7 +62,7 @@ pub struct Hosted {
     /// The last lines that each node wrote to stderr before the run was over; empty if it was down.
     pub last_lines: Vec<String>,
     /// The error that ended the run. The run's reasons contain it.
-    pub failure: Option<HostError>,
+    pub failure: Option<Error>,
 }
 
 /// Plays a run until it is over, or `is_interrupted` becomes true. All processes have ended when it
@@ -66,24 +71,8 @@ pub struct Hosted {
 /// # Errors
 ///
 /// If a node can't be started, or the system refuses something else, before the main phase. After
-/// that, such an error ends the run and is part of its result.
+/// that, such an error ends the run and is part of its result. A node that escapes from virtual time is always an error.
 pub fn play(
-    run: Run,
-    config: &ProcessConfig,
-    is_interrupted: &AtomicBool,
-    observer: &mut dyn FnMut(Report<'_>),
-) -> Result<Hosted, HostError> {
-    let program = Program::new(config.command.clone());
-    play_program(run, program, config, is_interrupted, observer).map_err(Error::into_host_error)
-}
-
-/// Like [`play`], with a program under any clock in place of the settings' command.
-///
-/// # Errors
-///
-/// As for [`play`], and if a node escapes from virtual time.
-#[doc(hidden)]
-pub fn play_program(
     run: Run,
     program: Program,
     config: &ProcessConfig,
@@ -113,7 +102,7 @@ struct Driver<'a> {
     host: Host,
     run: Run,
     lateness: Lateness,
-    failure: Option<HostError>,
+    failure: Option<Error>,
 }
 
 impl Driver<'_> {
@@ -147,10 +136,10 @@ impl Driver<'_> {
         watch.on_round(due, self.host.now(), &self.host, &mut self.run);
         self.run.take_orders(&mut orders);
         orders.retain(|order| matches!(order, Order::Say(_)));
-        Ok(self.carry_out(&mut orders)?)
+        self.carry_out(&mut orders)
     }
 
-    fn carry_out(&mut self, orders: &mut Vec<Order>) -> Result<(), HostError> {
+    fn carry_out(&mut self, orders: &mut Vec<Order>) -> Result<(), Error> {
         // Starting nodes keeps the machine busy, and no figure depends on it.
         let is_measured =
             self.run.main_since().is_some() && self.host.program().clock() == Clock::Real;
@@ -174,7 +163,7 @@ impl Driver<'_> {
         Ok(())
     }
 
-    fn start(&mut self, place: usize) -> Result<(), HostError> {
+    fn start(&mut self, place: usize) -> Result<(), Error> {
         let name = &self.run.config().nodes[place];
         match self.host.start(place, Some(&self.config.log_folder.join(format!("{name}.log")))) {
             // The results so far are kept.

@@ -5,6 +5,7 @@ use super::Run;
 use super::explain::Examiner;
 use super::gaps::{Dropped, Gaps};
 use super::silence::Hanging;
+use crate::load::Workload;
 use crate::propagation::Spread;
 use crate::text;
 use crate::verdict::{Reason, What};
@@ -60,7 +61,10 @@ impl Run {
             return vec![self.flood_cause()];
         }
         let is_unanswered = self.unanswered.iter().any(|&count| count > 0);
-        if self.has_ids && is_unanswered && self.messages_dropped() > 0 {
+        if self.config.workload == Workload::UniqueIds
+            && is_unanswered
+            && self.messages_dropped() > 0
+        {
             let text = "Your nodes need each other to generate ids, and faults separated them. Let \
                         each node generate ids on its own, for example from its name and a counter.";
             return vec![Cause::new(text, None)];

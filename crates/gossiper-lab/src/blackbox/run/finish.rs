@@ -18,9 +18,9 @@ use super::{Cut, Run};
 use crate::fault::FaultPlan;
 use crate::figures::{Figures, Net, Ops, Quantiles, Set, Traffic};
 use crate::history::Operation;
-use crate::load::{UNIQUE_IDS, Workload};
+use crate::load::Workload;
 use crate::propagation::{Spread, quantiles};
-use crate::verdict::{self, Judgement, Reason, Terms, Topic, Verdict, judge_excusing};
+use crate::verdict::{self, Judgement, Reason, Terms, Topic, Verdict, judge};
 
 /// The number of the format of `results.json`.
 const FORMAT: u32 = 1;
@@ -53,9 +53,10 @@ impl Run {
             orphaned: &orphaned,
             failures: &self.failures(),
             is_cut_short: self.cut.is_some(),
+            excused: self.excused,
         };
-        let (mut judgement, mut reasons) =
-            judge_excusing(&self.history, self.misconducts.list(), terms, self.excused);
+        let mut judgement = judge(&self.history, self.misconducts.list(), terms);
+        let mut reasons = std::mem::take(&mut judgement.reasons);
         let hanging = match self.cut {
             None => self.silences.hanging(self.phases.over.unwrap_or(self.now)),
             Some(_) => Vec::new(),
@@ -147,6 +148,7 @@ impl Run {
                 lateness_ms,
                 probes: self.probes.asked(),
             },
+            clock: about.clock.name(),
             is_crash: matches!(self.cut, Some(Cut::Crashed(_))) && excused_by.is_none(),
         };
         explanation.reasons = reasons;
@@ -219,7 +221,7 @@ impl Run {
         let config = &self.config;
         Plan {
             command: about.command.clone(),
-            workload: if self.has_ids { UNIQUE_IDS.into() } else { config.workload.to_string() },
+            workload: config.workload.to_string(),
             program: about.program.clone(),
             nodes: config.nodes.clone(),
             time_limit_s: config.time_limit.as_secs_f64(),
@@ -256,14 +258,14 @@ impl Run {
         let nodes = self.config.nodes.iter().zip(all_ops).enumerate();
         nodes
             .map(|(place, (node, ops))| {
-                let [cut, loss, down, overflow] = journal.dropped[place];
+                let [cut, loss, down, overflow, chosen] = journal.dropped[place];
                 NodeFigures {
                     node: node.clone(),
                     sent: journal.sent[place].messages,
                     sent_bytes: journal.sent[place].bytes,
                     received: journal.received[place].messages,
                     received_bytes: journal.received[place].bytes,
-                    dropped: Dropped { cut, loss, down, overflow },
+                    dropped: Dropped { cut, loss: loss + chosen, down, overflow },
                     kills: self.kills[place],
                     pauses: self.pauses[place],
                     ops,

@@ -78,7 +78,7 @@ impl Journal {
             Transition::Sent if !envelope.is_copy => return self.count_sent(envelope),
             Transition::Sent | Transition::Held | Transition::Resumed => return,
             Transition::Delivered => None,
-            Transition::Dropped(cause) => Some(cause.reason()),
+            Transition::Dropped(cause) => Some(*cause),
         };
         if let (Address::Node(_), Address::Node(to)) = (envelope.from, envelope.to) {
             match dropped {
@@ -150,7 +150,7 @@ fn write_line(
     let fate = end.map_or("open", |(_, dropped)| match dropped {
         None => "delivered",
         Some(DropReason::Cut) => "cut",
-        Some(DropReason::Loss) => "loss",
+        Some(DropReason::Loss | DropReason::Choice) => "loss",
         Some(DropReason::Down) => "down",
         Some(DropReason::Overflow) => "overflow",
     });

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 
 use super::cause::Cause;
-use super::message::{Ask, Message};
+use super::message::Message;
 use super::{Phase, Run};
 use crate::fault::{Action, Event, Fault, Group};
 
@@ -58,7 +58,7 @@ impl Run {
             && !self.faults.is_down(node)
             && let Some(ask) = self.load.extra()
         {
-            self.invoke(node, if self.has_ids { Ask::Generate } else { ask.into() });
+            self.invoke(node, ask.into());
         }
     }
 

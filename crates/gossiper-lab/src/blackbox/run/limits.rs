@@ -41,7 +41,6 @@ pub(super) struct Allowance {
 
 impl Files {
     /// Adds a challenge's outcome to this run's results, which must have none yet. Internal.
-    #[doc(hidden)]
     pub fn judge(&self, results: &mut Results, challenge: Challenge, deviations: Vec<String>) {
         let mut outcome = challenge.compare(&results.figures, deviations);
         if outcome.wants_advice(&results.figures) && outcome.limits.iter().any(|it| !it.passed) {
@@ -68,13 +67,11 @@ impl Files {
     }
 
     /// Whether these results of the run are undecided because the machine was too slow. Internal.
-    #[doc(hidden)]
     pub fn blames_machine(&self, results: &Results) -> bool {
         self.disturbance(results) == Some(Disturbance::Machine)
     }
 
     /// Whether these results of the run are undecided because of a trial for circling values. Internal.
-    #[doc(hidden)]
     pub fn blames_trial(&self, results: &Results) -> bool {
         self.disturbance(results) == Some(Disturbance::Trial)
     }

@@ -15,7 +15,7 @@ use super::sends::Sends;
 use super::stalls::Stalls;
 use super::{INIT_TIMEOUT, Run};
 use crate::propagation::Spread;
-use crate::verdict::{Fate, Judgement, Terms, Verdict, judge_excusing};
+use crate::verdict::{Fate, Judgement, Terms, Verdict, judge};
 
 /// Stalls explain a missing answer if they fill this share of the wait. A lower share would excuse
 /// nodes that keep each other from running by endless loops.
@@ -85,9 +85,7 @@ impl Run {
             return None;
         }
         let fails = |terms| {
-            let (judgement, _) =
-                judge_excusing(&self.history, self.misconducts.list(), terms, self.excused);
-            judgement.verdict == Verdict::Invalid
+            judge(&self.history, self.misconducts.list(), terms).verdict == Verdict::Invalid
         };
         let is_invalid = judgement.verdict == Verdict::Invalid;
         // A failure that counts even in a run that is cut short doesn't depend on time.

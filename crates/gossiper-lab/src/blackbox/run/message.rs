@@ -92,6 +92,7 @@ impl From<load::Ask> for Ask {
             load::Ask::Broadcast(value) => Self::Broadcast(value),
             load::Ask::Read => Self::Read,
             load::Ask::Echo(number) => Self::Echo(number),
+            load::Ask::Generate => Self::Generate,
         }
     }
 }

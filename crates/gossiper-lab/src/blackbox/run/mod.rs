@@ -150,8 +150,6 @@ pub struct Run {
     /// The faults so far, with times since the start of the main phase.
     applied: Vec<Event>,
     load: Load,
-    /// Whether clients ask for ids instead of echoes.
-    has_ids: bool,
     /// The state of a run for `gossiper compare`.
     experiment: Option<Experiment>,
     /// Which workers have an operation in flight, and how many.
@@ -223,7 +221,6 @@ impl Run {
             faults: FaultState::new(config.faults.clone()),
             applied: Vec::new(),
             load: Load::new(config.load(), config.seed)?,
-            has_ids: false,
             experiment: None,
             is_busy: vec![false; config.concurrency],
             is_interrupted: vec![false; config.concurrency],
@@ -265,24 +262,6 @@ impl Run {
         };
         run.set_up();
         Ok(run)
-    }
-
-    /// A run before its start, with Maelstrom's workload `unique-ids`: each client asks for ids, and
-    /// all of them must differ. Apart from that, it is an echo run, whatever `config` says.
-    ///
-    /// # Errors
-    ///
-    /// If the load is invalid.
-    ///
-    /// # Panics
-    ///
-    /// Like [`Self::new`].
-    pub fn with_unique_ids(
-        config: RunConfig,
-        journal: Box<dyn Write + Send>,
-    ) -> Result<Self, LoadError> {
-        let config = RunConfig { workload: Workload::Echo, ..config };
-        Ok(Self { has_ids: true, ..Self::new(config, journal)? })
     }
 
     /// The parameters of the run.

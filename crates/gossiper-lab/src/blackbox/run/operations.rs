@@ -8,6 +8,7 @@ use super::{CLIENT_TIMEOUT, Cut, Order, Phase, Run, id};
 use crate::dialect;
 use crate::history::{Call, Outcome, Refusal};
 use crate::lines::{Parsed, answer, flaw};
+use crate::load::Workload;
 use crate::network::Address;
 use crate::verdict::What;
 
@@ -25,7 +26,6 @@ impl Run {
         let is_busy = &self.is_busy;
         let at = self.since_start(self.now);
         match self.load.next(at, |worker| !is_busy[worker]) {
-            Some((worker, _)) if self.has_ids => self.invoke(worker, Ask::Generate),
             Some((worker, ask)) => self.invoke(worker, ask.into()),
             None => self.is_load_told = true,
         }
@@ -134,7 +134,7 @@ impl Run {
     fn complete(&mut self, worker: usize, outcome: Outcome) {
         self.set_free(worker);
         // As in Maelstrom, a client that asks for ids stays.
-        if outcome == Outcome::Info && !self.has_ids {
+        if outcome == Outcome::Info && self.config.workload != Workload::UniqueIds {
             self.clients.renew(worker);
         }
         let at = self.since_start(self.now);

@@ -32,6 +32,8 @@ pub struct About {
     pub nemesis_target: String,
     /// The challenge, and in what the run differs from it.
     pub challenge: Option<(Challenge, Vec<String>)>,
+    /// The clock of the nodes.
+    pub clock: Clock,
     /// When the run started, in RFC 3339.
     pub started: String,
     /// How late messages were delivered, in ms, sorted.
@@ -64,6 +66,8 @@ pub struct Results {
     pub answer_ms: Option<Quantiles<f64>>,
     /// The figures of the host.
     pub host: HostFigures,
+    /// `real` or `virtual`.
+    pub clock: &'static str,
     /// Whether a node ended the run by itself, so that the command exits with 255.
     #[serde(skip)]
     pub is_crash: bool,
@@ -263,24 +267,8 @@ impl Files {
 impl Results {
     /// Writes `results.json`.
     pub fn write(&self, folder: &Path) -> io::Result<()> {
-        write_results(self, folder)
+        let mut text = serde_json::to_vec_pretty(self)?;
+        text.push(b'\n');
+        std::fs::write(folder.join("results.json"), text)
     }
-
-    /// Writes `results.json`, with the name of the run's clock.
-    #[doc(hidden)]
-    pub fn write_with_clock(&self, folder: &Path, clock: Clock) -> io::Result<()> {
-        #[derive(Serialize)]
-        struct Timed<'a> {
-            #[serde(flatten)]
-            results: &'a Results,
-            clock: &'a str,
-        }
-        write_results(&Timed { results: self, clock: clock.name() }, folder)
-    }
-}
-
-fn write_results(results: &impl Serialize, folder: &Path) -> io::Result<()> {
-    let mut text = serde_json::to_vec_pretty(results)?;
-    text.push(b'\n');
-    std::fs::write(folder.join("results.json"), text)
 }

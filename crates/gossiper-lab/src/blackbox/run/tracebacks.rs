@@ -13,7 +13,6 @@ use crate::verdict::{Quote, Reason};
 impl Run {
     /// A node has written a line to stderr. Lines after the host has closed the node's stdin don't
     /// belong to the run.
-    #[doc(hidden)]
     pub fn on_stderr(&mut self, node: usize, line: &str) {
         self.transcript.on_stderr(node, self.now, line);
         let before = self.stderr[node].count();
@@ -26,7 +25,6 @@ impl Run {
     }
 
     /// The names of the nodes that have written a traceback.
-    #[doc(hidden)]
     pub fn nodes_with_tracebacks(&self) -> Vec<String> {
         let nodes = self.config.nodes.iter().zip(&self.stderr);
         nodes.filter(|(_, stderr)| stderr.count() > 0).map(|(name, _)| name.clone()).collect()

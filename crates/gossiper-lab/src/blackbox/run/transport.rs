@@ -11,8 +11,7 @@ use super::message::Message;
 use super::{Cut, Order, Phase, Run, UNDER_WAY_BYTES_MAX};
 use crate::dialect::Reading;
 use crate::lines::{self, Parsed};
-use crate::network::{self, Address, Envelope};
-use crate::testbed::Cause;
+use crate::network::{self, Address, DropReason, Envelope};
 use crate::testbed::Content;
 use crate::testbed::{Event, MessageEvent, Transition};
 use crate::verdict::What;
@@ -124,7 +123,7 @@ impl Run {
             }
             match transition {
                 Transition::Delivered => self.hand_over(node, at, &envelope, record),
-                Transition::Dropped(Cause::Overflow) => self.on_overflow(envelope.from),
+                Transition::Dropped(DropReason::Overflow) => self.on_overflow(envelope.from),
                 _ => {}
             }
         }

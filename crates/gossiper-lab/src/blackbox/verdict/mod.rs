@@ -18,7 +18,8 @@ use std::fmt::Write;
 use serde::{Serialize, Serializer};
 
 use self::ids::Ids;
-pub(crate) use self::reason::{Quote, Reason, Topic};
+pub use self::reason::Reason;
+pub(crate) use self::reason::{Quote, Topic};
 use crate::history::ops::Ops;
 use crate::history::{History, Kind, Moment};
 use crate::lines::misconduct;
@@ -74,7 +75,7 @@ pub struct Judgement {
     /// The verdict.
     pub verdict: Verdict,
     /// A sentence for each problem, the cause first. A valid run can have some, too.
-    pub reasons: Vec<String>,
+    pub reasons: Vec<Reason>,
     /// The evidence of all reads about value v, at index v.
     pub values: Vec<Sightings>,
     /// The fate of value v, at index v.
@@ -126,6 +127,8 @@ pub struct Terms<'a> {
     /// Whether the run ended before its final reads. Then missing values may still have been on
     /// their way.
     pub is_cut_short: bool,
+    /// The number of operations that got no answer because their node was dead or paused.
+    pub excused: u64,
 }
 
 impl Terms<'_> {
@@ -140,18 +143,6 @@ impl Terms<'_> {
 
 /// Judges a finished run. The time it takes grows with reads × values / 64.
 pub fn judge(history: &History, misconduct: &[Misconduct], terms: Terms<'_>) -> Judgement {
-    let (judgement, reasons) = judge_excusing(history, misconduct, terms, 0);
-    Judgement { reasons: reasons.iter().map(Reason::to_string).collect(), ..judgement }
-}
-
-/// Like [`judge`], if `excused` operations got no answer because their node was dead or paused. The reasons
-/// come as values, and not in the judgement.
-pub(crate) fn judge_excusing(
-    history: &History,
-    misconduct: &[Misconduct],
-    terms: Terms<'_>,
-    excused: u64,
-) -> (Judgement, Vec<Reason>) {
     let values = sightings(history);
     let mut judgement = Judgement {
         verdict: Verdict::Valid,
@@ -184,7 +175,7 @@ pub(crate) fn judge_excusing(
     }
     let Ops { invoked, ok, .. } = judgement.ops;
     // Nodes that have never echoed anything have no excuse.
-    let due = if ok > 0 { invoked - excused } else { invoked };
+    let due = if ok > 0 { invoked - terms.excused } else { invoked };
     if is_of(history, Kind::Echo) && ok < due && !terms.is_cut_short {
         is_invalid = true;
         reasons.push(format!("{} of {due} echoes failed.", due - ok).into());
@@ -207,7 +198,7 @@ pub(crate) fn judge_excusing(
         (false, Some(_)) => Verdict::Unknown,
     };
     reasons.extend(doubt.filter(|_| !terms.is_cut_short).map(Reason::from));
-    (judgement, reasons)
+    Judgement { reasons, ..judgement }
 }
 
 /// The reason that lists the lost values, if there are any.

@@ -29,7 +29,7 @@ pub(crate) struct Quote {
 
 /// One reason.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Reason {
+pub struct Reason {
     pub(crate) topic: Topic,
     /// One or more whole sentences.
     pub(crate) text: String,
@@ -51,6 +51,13 @@ impl From<String> for Reason {
 impl From<&str> for Reason {
     fn from(text: &str) -> Self {
         text.to_owned().into()
+    }
+}
+
+#[cfg(test)]
+impl PartialEq<&str> for Reason {
+    fn eq(&self, text: &&str) -> bool {
+        self.to_string() == *text
     }
 }
 

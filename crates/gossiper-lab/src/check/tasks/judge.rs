@@ -51,7 +51,7 @@ impl Rerun {
         };
         let (nodes, mut log) = (Timekeeper::new(&program.command, timing)?, Log::new(out));
         (log.progress, log.layout) = (progress, layout);
-        let say = |line: &str| Ok(log.remark(heading, line)?);
+        let say = |line: &str| log.remark(heading, line);
         let verdicts = nodes.play(say, |program| task.search(program, options, search))?;
         let is_broken = |place: usize| verdicts.rules[place].error().is_some();
         let cause = cause(task, rule, &is_broken);
@@ -67,7 +67,7 @@ impl Rerun {
             task.name()
         );
         log.remark(heading, &remark)?;
-        Ok(log.finish()?)
+        log.finish()
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 
 use crate::dialect::Reading;
 pub(super) use crate::dialect::Role;
-use crate::recording::Cause;
+use crate::network::DropReason;
 use crate::text;
 
 /// A value that the checker broadcasts: 0, or a number with nine digits. No counter or timestamp is
@@ -114,7 +114,7 @@ pub(super) struct Message {
     pub(super) values: Arc<[Value]>,
     pub(super) sent: Moment,
     pub(super) delivered: Option<Moment>,
-    pub(super) lost: Option<Cause>,
+    pub(super) lost: Option<DropReason>,
     /// The reply or the acknowledgement.
     pub(super) answer: Option<Id>,
     /// A further reply to a push, of another type. For example, a node may send both `broadcast_ok`

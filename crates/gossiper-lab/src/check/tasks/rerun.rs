@@ -31,7 +31,6 @@ const COUNT_MAX: usize = 10_000;
 const TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// All that is needed to play a failed run again, except for the program.
-#[doc(hidden)]
 #[derive(Debug, Deserialize, Serialize)]
 pub struct Rerun {
     pub(super) task: Task,

@@ -15,7 +15,8 @@ use super::subject::Subject;
 use super::trace::{Entry, Trace};
 use crate::dialect::Purpose;
 use crate::fault::{Lose, Rule, Rules};
-use crate::recording::{Cause, Event, Mark, Recording};
+use crate::network::DropReason;
+use crate::recording::{Event, Mark, Recording};
 use crate::testbed::os;
 
 /// A shorter pause isn't worth a line of the script.
@@ -162,7 +163,8 @@ fn rules(trace: &Trace, faults: &Faults) -> Rules {
     // Two tasks lose all gossip. `gossiper play` doesn't know the task, and may take a push that is
     // called `gossip` for gossip. So this rule also names the types that were gossip in the run.
     if trace.task.loses_gossip() {
-        let is_lost = |it: &&Message| it.role == Role::Gossip && it.lost == Some(Cause::Choice);
+        let is_lost =
+            |it: &&Message| it.role == Role::Gossip && it.lost == Some(DropReason::Choice);
         for kind in BTreeSet::from_iter(trace.messages.iter().filter(is_lost).map(Message::kind)) {
             let is_word =
                 !kind.is_empty() && !kind.contains(|it: char| it.is_whitespace() || it == '=');

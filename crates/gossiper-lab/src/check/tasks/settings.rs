@@ -9,7 +9,6 @@ use crate::check::files::Layout;
 use crate::check::results::News;
 
 /// How to search for a run that breaks a rule.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct Search<'a> {
     /// The first seed, and the number of seeds.

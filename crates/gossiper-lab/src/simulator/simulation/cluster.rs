@@ -9,7 +9,7 @@ use super::census::Census;
 use super::player::{Core, Delivered, Shared, Tally};
 use super::results::{Account, Results};
 use super::scenario::{Scenario, ScenarioError, Told};
-use super::zones::{Crossed, ZONED_NODES_MAX, Zoning};
+use super::zones::{ZONED_NODES_MAX, Zoning};
 use crate::fault::Change;
 use crate::seed::{Stream, at_ms};
 use crate::world::{Course, Next, World};
@@ -181,13 +181,8 @@ impl Cluster {
             hubs: self.world.hubs(),
             simulated: self.world.now() - self.main,
             unplaced: self.unplaced,
+            zones: self.world.course().sites.map(|sites| sites.used_by(self.scenario.nodes)),
         })
-    }
-
-    /// The traffic between zones so far, if the cluster has zones.
-    pub fn crossed(&self) -> Option<Crossed> {
-        let zones = self.world.course().sites?.used_by(self.scenario.nodes);
-        Some(Crossed::new(&self.tally().crossed, zones, self.census.values().len()))
     }
 
     fn tally(&self) -> Tally {

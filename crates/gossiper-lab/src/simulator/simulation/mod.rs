@@ -43,13 +43,13 @@ pub use self::coverage::Coverage;
 pub use self::results::{Results, json, strategy_name};
 pub use self::scenario::{
     BROADCASTS_MAX, Broadcast, FLOOD_ALL_NODES_MAX, LoadPlan, NODES_MAX, RATE_HZ_MAX, RATE_HZ_MIN,
-    STRAIGHT_NODES_MAX, Scenario, ScenarioError, WHOLE_TREE_NODES_MAX,
+    Scenario, ScenarioError, WHOLE_TREE_NODES_MAX,
 };
 pub use self::setting::{Paths, Setting, Spell, faults_in_words, overlays_in_words};
 pub use self::sweep::{Answer, Label, Point, RUNS_MAX, Sweep, answers_json};
 pub use self::traffic::{Kinds, Traffic};
 pub use self::trouble::{Crash, Partition, RING_NODES_MAX, Span, Split, Trouble, Victims};
-pub use self::zones::{Crossed, ZONED_NODES_MAX, Zoning, json_with_zones};
+pub use self::zones::{Crossed, ZONED_NODES_MAX, Zoning};
 pub use crate::text::share;
 pub use crate::world::Drops;
 

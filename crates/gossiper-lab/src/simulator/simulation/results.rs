@@ -11,6 +11,7 @@ use super::player::Tally;
 use super::scenario::Scenario;
 use super::setting::{Setting, ms};
 use super::traffic::Kinds;
+use super::zones::Crossed;
 use crate::quantiles::Quantiles;
 use crate::world::Drops;
 
@@ -87,6 +88,9 @@ pub struct Results {
     pub simulated_ms: f64,
     /// The number of messages, wake-ups, broadcasts, and faults.
     pub events: u64,
+    /// The traffic between zones, if the cluster has zones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub between_zones: Option<Crossed>,
 }
 
 /// The sources of the results.
@@ -98,6 +102,8 @@ pub(super) struct Account<'a> {
     pub(super) hubs: &'a [usize],
     pub(super) simulated: Duration,
     pub(super) unplaced: u64,
+    /// The number of zones that have a node, if the cluster has zones.
+    pub(super) zones: Option<usize>,
 }
 
 impl Results {
@@ -157,6 +163,9 @@ impl Results {
             delivered_twice: census.delivered_twice,
             simulated_ms: ms(account.simulated),
             events: *events,
+            between_zones: account
+                .zones
+                .map(|zones| Crossed::new(&tally.crossed, zones, values.len())),
         }
     }
 
@@ -169,24 +178,20 @@ impl Results {
 /// The results as JSON: an object for a single run, and an object of objects by protocol for
 /// several.
 pub fn json(results: &[Results]) -> String {
-    json_by_name(results.iter().map(|each| (each.strategy, each)).collect())
-}
-
-pub(super) fn json_by_name<T: Serialize>(runs: Vec<(&'static str, T)>) -> String {
-    let text = match &runs[..] {
-        [(_, only)] => serde_json::to_string_pretty(only),
+    let text = match results {
+        [only] => serde_json::to_string_pretty(only),
         // A map from serde_json would sort the names.
-        _ => serde_json::to_string_pretty(&ByName(runs)),
+        _ => serde_json::to_string_pretty(&ByName(results)),
     };
     text.expect("names, numbers and lists of them are JSON")
 }
 
 /// An object that keeps the order of its fields.
-struct ByName<T>(Vec<(&'static str, T)>);
+struct ByName<'a>(&'a [Results]);
 
-impl<T: Serialize> Serialize for ByName<T> {
+impl Serialize for ByName<'_> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.0.iter().map(|(name, run)| (name, run)))
+        serializer.collect_map(self.0.iter().map(|run| (run.strategy, run)))
     }
 }
 

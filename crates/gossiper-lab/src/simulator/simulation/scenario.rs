@@ -30,10 +30,6 @@ pub const WHOLE_TREE_NODES_MAX: usize = 2_000;
 /// Most nodes that flood to all others. They send the square of their number of messages per value.
 pub const FLOOD_ALL_NODES_MAX: usize = 2_000;
 
-/// This limit applies to no scenario, because the pace doesn't change the overlay. It stays for
-/// programs that name it.
-pub const STRAIGHT_NODES_MAX: usize = 2_000;
-
 /// The longest time in a scenario: ten days, as in a plan of faults.
 const TIME_MAX: Duration = Duration::from_millis(AT_MS_MAX);
 

@@ -267,7 +267,7 @@ fn times_beyond_ten_days_are_refused_and_a_flood_waits_for_no_round() {
 
 #[test]
 fn a_pace_of_zero_allows_a_large_cluster() {
-    let usual = scenario(Strategy::Hybrid, Topology::Grid, STRAIGHT_NODES_MAX + 1);
+    let usual = scenario(Strategy::Hybrid, Topology::Grid, 10_000);
     let config = Config { pace: Duration::ZERO, ..usual.config.clone() };
     Scenario { config, ..usual }.check().unwrap();
 }

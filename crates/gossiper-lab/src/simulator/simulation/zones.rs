@@ -2,7 +2,6 @@
 
 use serde::Serialize;
 
-use super::results::{Results, json_by_name};
 use super::traffic::Traffic;
 pub use crate::network::Zoning;
 
@@ -35,20 +34,6 @@ impl Crossed {
     }
 }
 
-/// Like [`json`](super::json), with the traffic between zones under `between_zones`.
-pub fn json_with_zones(results: &[Results], crossed: &[Crossed]) -> String {
-    #[derive(Serialize)]
-    struct Both<'a> {
-        #[serde(flatten)]
-        results: &'a Results,
-        between_zones: &'a Crossed,
-    }
-    let runs = results.iter().zip(crossed);
-    let runs =
-        runs.map(|(results, between_zones)| (results.strategy, Both { results, between_zones }));
-    json_by_name(runs.collect())
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -59,7 +44,7 @@ mod tests {
     use crate::fault::FaultPlan;
     use crate::network::Latency;
     use crate::network::Sites;
-    use crate::simulation::{Cluster, LoadPlan, Scenario};
+    use crate::simulation::{Cluster, LoadPlan, Results, Scenario};
     use crate::topology::Topology;
 
     fn play(threads: usize, is_known: bool) -> (Results, Crossed) {
@@ -80,7 +65,8 @@ mod tests {
         let zoning = Zoning::new(Sites::Count(4), is_known);
         let mut cluster = Cluster::in_zones(threads, scenario, zoning).unwrap();
         while cluster.advance() {}
-        (cluster.results(), cluster.crossed().unwrap())
+        let results = cluster.results();
+        (results.clone(), results.between_zones.unwrap())
     }
 
     #[test]

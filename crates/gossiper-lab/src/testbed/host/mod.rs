@@ -16,7 +16,7 @@ use super::log::Log;
 use super::node::{Node, Outputs, READ_BYTES_MAX};
 use super::observations::Observations;
 use super::os::{self, ExitStatus, Guard, Pipe, Strays};
-use super::{Clock, Error, Forecast, HostError, Program, system};
+use super::{Clock, Error, Forecast, Program, system};
 
 /// Bytes that may wait for a node that doesn't read its stdin.
 const WAITING_BYTES_MAX: usize = 256 << 20;
@@ -99,7 +99,7 @@ impl Host {
     /// # Errors
     ///
     /// If the system refuses the files or the helper process that the host needs.
-    pub fn new(program: Program, nodes: usize, seed: u64) -> Result<Self, HostError> {
+    pub fn new(program: Program, nodes: usize, seed: u64) -> Result<Self, Error> {
         let mut host = Self {
             program,
             seed,
@@ -141,7 +141,7 @@ impl Host {
     /// # Errors
     ///
     /// If the system doesn't allow enough open files.
-    pub fn reset(&mut self, nodes: usize) -> Result<(), HostError> {
+    pub fn reset(&mut self, nodes: usize) -> Result<(), Error> {
         os::allow_files_for(nodes)?;
         (0..self.slots.len()).for_each(|place| self.kill(place));
         self.slots.resize_with(nodes, Slot::default);
@@ -176,7 +176,7 @@ impl Host {
     /// # Errors
     ///
     /// If the program can't be started.
-    pub fn start(&mut self, place: usize, log: Option<&Path>) -> Result<(), HostError> {
+    pub fn start(&mut self, place: usize, log: Option<&Path>) -> Result<(), Error> {
         self.kill(place);
         let is_real = self.program.clock() == Clock::Real;
         let node = Log::open(log).and_then(|log| {
@@ -186,7 +186,7 @@ impl Host {
             Ok(Node::new(place, started, log, self.is_raw))
         });
         let program = self.program.command().first().cloned().unwrap_or_default();
-        let mut node = node.map_err(|error| HostError::Start { program, error })?;
+        let mut node = node.map_err(|error| Error::Start { program, error })?;
         self.guard.watch(node.child.id());
         self.slots[place].starts += 1;
         self.slots[place].exit = None;

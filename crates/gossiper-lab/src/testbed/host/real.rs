@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gossiper_core::Instant;
 
-use super::{Host, HostError, Pipe, os, system};
+use super::{Error, Host, Pipe, os, system};
 
 /// A time that is too short for the poller is slept, but at most this long without checking the pipes.
 const SLEEP_MAX: Duration = Duration::from_micros(250);
@@ -16,7 +16,7 @@ const CLOSED_INTERVAL: Duration = Duration::from_millis(2);
 const CLOSED_GRACE: Duration = Duration::from_secs(1);
 
 impl Host {
-    pub(super) fn wait_for_pipes(&mut self, until: Instant) -> Result<(), HostError> {
+    pub(super) fn wait_for_pipes(&mut self, until: Instant) -> Result<(), Error> {
         let left = match self.readable.is_empty() {
             true => until.min(self.next_reap) - self.now(),
             false => Duration::ZERO,

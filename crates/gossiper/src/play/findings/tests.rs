@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use gossiper_lab::recording::{Cause, Event, Fate, Faults, Recording, named};
+use gossiper_lab::network::DropReason;
+use gossiper_lab::recording::{Event, Fate, Faults, Recording, named};
 
 use crate::play::journal::Journal;
 
@@ -47,7 +48,7 @@ impl Trace {
     }
 
     fn lose(self, at: u64, link: &str) -> Self {
-        self.message(at, link, PUSH, Fate::Dropped(Duration::ZERO, Cause::Loss))
+        self.message(at, link, PUSH, Fate::Dropped(Duration::ZERO, DropReason::Loss))
     }
 
     fn findings(&self, at: u64) -> Vec<String> {

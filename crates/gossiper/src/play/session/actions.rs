@@ -246,7 +246,7 @@ impl Session<'_> {
         self.await_set_up();
         self.told.forget(node);
         self.looked.remove(&node);
-        self.cluster.start_node_with(node, topology).map_err(|error| error.to_string())
+        self.cluster.start_node(node, topology).map_err(|error| error.to_string())
     }
 
     /// A node has ended.

@@ -6,9 +6,10 @@ use std::time::Duration;
 use clap::ValueEnum as _;
 use gossiper_core::Instant;
 use gossiper_lab::dialect::listed;
-use gossiper_lab::process::Event;
+use gossiper_lab::live::Event;
+use gossiper_lab::network::DropReason;
+use gossiper_lab::recording::Event as Recorded;
 use gossiper_lab::recording::notation;
-use gossiper_lab::recording::{Cause, Event as Recorded};
 use gossiper_lab::recording::{Route, Seen};
 use gossiper_lab::testbed::Error;
 use gossiper_lab::verdict::What;
@@ -68,14 +69,14 @@ impl Told {
 impl Session<'_> {
     /// Lets the cluster run for a moment. The inner error is for the user, and ends a script.
     pub(super) fn turn(&mut self) -> Result<Result<(), String>, Error> {
-        let events = self.cluster.try_turn()?;
+        let events = self.cluster.turn()?;
         self.publish();
         let mut failures = Vec::new();
         for event in events {
             failures.extend(self.on_event(event).err());
         }
         self.tell_tracebacks(false);
-        for mistake in self.cluster.take_misconducts() {
+        for mistake in self.cluster.take_mistakes() {
             let mut text = mistake.to_string();
             if matches!(mistake.what(), What::ToNobody { dest } if dest == "n0") {
                 let nodes = self.names.range().with_n0();
@@ -166,11 +167,15 @@ impl Session<'_> {
         let (id, fate) = match entry.event {
             Recorded::Held { id } => (id, ", held"),
             Recorded::Delivered { id } => (id, if meaning.duplicate { ", duplicate" } else { "" }),
-            Recorded::Dropped { id, cause: Cause::Cut } => (id, ", lost: the link is cut"),
-            Recorded::Dropped { id, cause: Cause::Loss } => (id, ", lost"),
-            Recorded::Dropped { id, cause: Cause::Down } => (id, ", lost: the receiver is down"),
-            Recorded::Dropped { id, cause: Cause::Overflow } => (id, ", lost: too many in flight"),
-            Recorded::Dropped { id, cause: Cause::Choice } => (id, ", dropped"),
+            Recorded::Dropped { id, cause: DropReason::Cut } => (id, ", lost: the link is cut"),
+            Recorded::Dropped { id, cause: DropReason::Loss } => (id, ", lost"),
+            Recorded::Dropped { id, cause: DropReason::Down } => {
+                (id, ", lost: the receiver is down")
+            }
+            Recorded::Dropped { id, cause: DropReason::Overflow } => {
+                (id, ", lost: too many in flight")
+            }
+            Recorded::Dropped { id, cause: DropReason::Choice } => (id, ", dropped"),
             _ => return,
         };
         let is_wanted = match entry.event {

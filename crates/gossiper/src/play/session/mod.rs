@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use clap::ValueEnum as _;
 use gossiper_core::Instant;
-use gossiper_lab::process::{Cluster, ClusterConfig};
+use gossiper_lab::live::{Cluster, ClusterConfig};
 use gossiper_lab::recording::{Event, Head, Recording};
 use gossiper_lab::text;
 use gossiper_lab::topology::Topology;
@@ -167,7 +167,7 @@ impl<'a> Session<'a> {
             clock::host(args, &config.command, opened.and_then(|it| it.head.clock))?;
         let strategy = args.is_own().then_some(args.strategy);
         let title = title(&config.command, strategy);
-        let cluster = Cluster::start_recorded(config, host, links, title).map_err(crash)?;
+        let cluster = Cluster::start(config, host, links, title).map_err(crash)?;
         let journal = Journal::new(cluster.head());
         let shared =
             Shared { journal, status: Status::default(), transcript: Transcript::new(args) };

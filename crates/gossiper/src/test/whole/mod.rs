@@ -13,7 +13,7 @@ use gossiper_lab::challenge::Challenge::{
     EfficientI, EfficientII, FaultTolerant, MultiNode, SingleNode,
 };
 use gossiper_lab::challenge::Partition::{Early, Late};
-use gossiper_lab::process::{self, Report};
+use gossiper_lab::process::Report;
 use gossiper_lab::testbed::{self, Strays};
 use gossiper_lab::verdict::Verdict;
 
@@ -60,7 +60,7 @@ pub(super) fn run(args: &TestArgs, program: &Program, seed: u64) -> Result<u8, F
         )));
     }
     let hosted = program.hosted(args)?;
-    process::allow_files_for(EfficientI.parameters().nodes).map_err(crash)?;
+    testbed::allow_files_for(EfficientI.parameters().nodes).map_err(crash)?;
     let interrupted = &testbed::os::interrupts().map_err(crash)?;
     let whole = Whole { args, program, hosted, seed, interrupted, started: Instant::now() };
     let clock = if args.clock.is_virtual() { "" } else { ", in real time: about two minutes" };
@@ -175,7 +175,7 @@ impl Whole<'_> {
         let mut findings: Vec<Finding> = challenges.map(judge).collect();
         findings.sort_by_key(Finding::rank);
         played.results = findings[0].results.clone();
-        played.save(self.args)?;
+        played.save()?;
         // A run that was cut off says nothing, unless it had already failed.
         findings.retain(|it| !self.must_stop() || it.results.figures.valid != Verdict::Unknown);
         table.findings.extend(findings);

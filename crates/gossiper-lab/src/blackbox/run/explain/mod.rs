@@ -224,25 +224,21 @@ impl Files {
     }
 
     /// Why the run failed, in at most this many rows of 100 columns, with colors. This is internal.
-    #[doc(hidden)]
     pub fn failure(&self, results: &Results, rows: usize) -> String {
         self.story(results).fitted(rows)
     }
 
     /// Whether [`failure`](Self::failure) shows more than the reasons. This is internal.
-    #[doc(hidden)]
     pub fn has_evidence(&self, results: &Results) -> bool {
         self.story(results).has_evidence()
     }
 
     /// Whether the story quotes a node's stderr. This is internal.
-    #[doc(hidden)]
     pub fn quotes_stderr(&self, results: &Results) -> bool {
         !self.story(results).log.lines.is_empty()
     }
 
     /// Writes the whole story for the report, if there is a story. This is internal.
-    #[doc(hidden)]
     pub fn write_evidence(&self, results: &Results, folder: &Path) -> io::Result<()> {
         let story = Story { remarks: Vec::new(), ..self.story(results) };
         let path = folder.join(EVIDENCE_FILE);

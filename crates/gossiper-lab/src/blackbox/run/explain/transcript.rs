@@ -121,7 +121,7 @@ impl Transcript {
                     (record.arrived, record.dropped) = (Some(stamp), None);
                     return Some(place as u32);
                 }
-                Transition::Dropped(cause) => record.dropped = Some(cause.reason()),
+                Transition::Dropped(cause) => record.dropped = Some(*cause),
                 Transition::Sent | Transition::Held | Transition::Resumed => {}
             }
         }

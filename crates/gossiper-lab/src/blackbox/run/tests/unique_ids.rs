@@ -27,8 +27,7 @@ fn play_ids(behavior: Behavior) -> (Results, Files, Vec<Value>) {
 }
 
 fn play_ids_with(config: RunConfig, behavior: Behavior) -> (Results, Files, Vec<Value>) {
-    let mut cluster = Cluster::new(config.clone(), behavior);
-    cluster.run = Run::with_unique_ids(config, Box::new(cluster.net.clone())).unwrap();
+    let mut cluster = Cluster::new(RunConfig { workload: Workload::UniqueIds, ..config }, behavior);
     cluster.play_until(Instant(u64::MAX));
     cluster.finish()
 }

@@ -7,7 +7,7 @@ use crate::check::tasks::run::Breach;
 use crate::check::tasks::scenario::Faults;
 use crate::check::tasks::trace::Trace;
 use crate::diagnostic::Event;
-use crate::recording::Cause;
+use crate::network::DropReason;
 
 /// A sentence names this many nodes, and counts a larger number.
 const NAMES_MAX: usize = 4;
@@ -18,7 +18,7 @@ const STEPS_MAX: usize = 4;
 
 /// Whether a message is lost to a fault. Without a tree, most peers only exist as names, and that plays no part.
 pub(super) fn is_lost(trace: &Trace, message: &Message) -> bool {
-    message.lost.is_some_and(|it| it != Cause::Down || trace.cluster.tree.is_some())
+    message.lost.is_some_and(|it| it != DropReason::Down || trace.cluster.tree.is_some())
 }
 
 /// The place of the network's state at a moment, in [`Trace::faults`].
@@ -37,7 +37,7 @@ pub(super) fn rows(trace: &Trace, shown: &[&Message], breach: &Breach) -> Vec<(M
     let dead = cluster.nodes().filter(|it| !trace.logs.contains_key(it)).filter(is_hit);
     let mut sentences = Vec::from_iter(tree.into_iter().chain(subject(dead, "down")));
 
-    let losses = || lost().filter(|it| it.lost != Some(Cause::Down));
+    let losses = || lost().filter(|it| it.lost != Some(DropReason::Down));
     let mut states = BTreeSet::from_iter(losses().map(|it| state_at(trace, it.sent)));
     if breach.violation.accused.is_some() {
         let start = shown.iter().map(|it| it.sent).min().unwrap_or(breach.found);
@@ -71,8 +71,8 @@ fn describe(trace: &Trace, [before, faults]: [&Faults; 2], losses: &[&Message]) 
         _ => format!("A partition cuts links, such as that from {from} to {to}."),
     });
     let loses_gossip = faults.loses_gossip
-        || has_lost(&|it| it.role == Role::Gossip && it.lost == Some(Cause::Choice));
-    let is_limited = faults.is_single_file || has_lost(&|it| it.lost == Some(Cause::Overflow));
+        || has_lost(&|it| it.role == Role::Gossip && it.lost == Some(DropReason::Choice));
+    let is_limited = faults.is_single_file || has_lost(&|it| it.lost == Some(DropReason::Overflow));
     let lost = [
         (faults.loss > 0.0).then(|| format!("{:.0} % of the messages", faults.loss * 100.0)),
         match faults.unpushed.len() {

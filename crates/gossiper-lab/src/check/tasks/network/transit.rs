@@ -7,8 +7,7 @@ use serde_json::json;
 use super::Network;
 use crate::check::tasks::message::{End, Id, Node, Role, place};
 use crate::check::tasks::scenario::Faults;
-use crate::network::Address;
-use crate::recording::Cause;
+use crate::network::{Address, DropReason};
 use crate::task::Task;
 use crate::testbed::{Event, MessageEvent, Transition};
 
@@ -75,7 +74,7 @@ impl Network<'_> {
         self.move_messages();
         // The rounds task is about what a node sends, so the checker stands in for absent peers.
         let message = &self.trace[id];
-        if matches!(message.lost, Some(Cause::Down | Cause::Cut))
+        if matches!(message.lost, Some(DropReason::Down | DropReason::Cut))
             && self.subject.task == Task::Rounds
             && !is_behind
             && let (Role::Gossip, Some(number)) = (message.role, message.fields.get("msg_id"))

@@ -125,7 +125,6 @@ pub(super) fn closed(task: Task, broken: u32) -> u32 {
 
 impl Task {
     /// The task's rules and its advice, in the order of the report.
-    #[doc(hidden)]
     pub fn rules(self) -> impl Iterator<Item = Criterion> {
         of(self).iter().map(|rule| Criterion {
             id: rule.id.to_owned(),

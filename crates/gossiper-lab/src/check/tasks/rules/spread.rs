@@ -10,7 +10,7 @@ use super::rule::{Findings, Judged, Need, Rule};
 use crate::check::tasks::message::{Message, Moment, Node, Role, Value, names};
 use crate::check::tasks::trace::Trace;
 use crate::check::tasks::violation::{Lead, Violation};
-use crate::recording::Cause;
+use crate::network::DropReason;
 
 pub(super) const CONVERGES: Rule =
     Rule::new("converges", "All nodes converge although messages are lost", |trace, findings| {
@@ -159,8 +159,9 @@ fn spent(trace: &Trace, since: Moment, side: &[Node], other: &[Node]) -> Option<
         |it: &&&Message| it.delivered.is_some() && other.iter().any(|&node| it.to == node);
     let contacts: Vec<&Message> = sent.iter().filter(is_across).copied().collect();
     let arrives = 1.0 - trace.network().1.loss;
-    let crosses =
-        |it: &&&Message| it.lost != Some(Cause::Loss) && other.iter().any(|&node| it.to == node);
+    let crosses = |it: &&&Message| {
+        it.lost != Some(DropReason::Loss) && other.iter().any(|&node| it.to == node)
+    };
     let last_contact = sent.iter().rev().find(crosses).map_or(since, |it| it.sent);
     let misses = draws.iter().filter(|draw| draw.0 > last_contact.tick).count();
     let chance = (arrives * other.len() as f64 / (trace.cluster.size - 1) as f64).min(0.5);

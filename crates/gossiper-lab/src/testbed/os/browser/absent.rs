@@ -10,7 +10,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use crate::testbed::HostError;
+use crate::testbed::Error;
 
 pub const BROWSER_OPENER: &str = "";
 pub const JAVA_FLAGS: &[&str] = &[];
@@ -62,7 +62,7 @@ impl Strays {
     pub(crate) fn bury(&self, _: impl Iterator<Item = u32>) {}
 }
 
-pub fn allow_files_for(_nodes: usize) -> Result<(), HostError> {
+pub fn allow_files_for(_nodes: usize) -> Result<(), Error> {
     Ok(())
 }
 

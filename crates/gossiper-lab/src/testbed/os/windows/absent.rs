@@ -3,7 +3,7 @@
 use std::io;
 use std::process::Command;
 
-use crate::testbed::HostError;
+use crate::testbed::Error;
 use crate::testbed::os::Usage;
 
 /// Windows can't fork, so each node starts an interpreter of its own.
@@ -35,7 +35,7 @@ impl Guard {
 /// # Errors
 ///
 /// Never on Windows.
-pub fn allow_files_for(_nodes: usize) -> Result<(), HostError> {
+pub fn allow_files_for(_nodes: usize) -> Result<(), Error> {
     Ok(())
 }
 
