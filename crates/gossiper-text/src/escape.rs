@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 /// Whether a terminal would act on a character, or reorder the text around it.
-fn is_active(char: char) -> bool {
+pub fn is_active(char: char) -> bool {
     // The separators of lines and paragraphs, and the bidirectional overrides and isolates.
     char.is_control() || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -22,6 +22,11 @@ pub fn chosen(bytes: &[u8], is_chosen: impl Fn(char) -> bool) -> String {
         _ = write!(text, "{}", chunk.invalid().escape_ascii());
     }
     text
+}
+
+/// Escapes a text, so that it stays on one line.
+pub fn line(bytes: &[u8]) -> String {
+    chosen(bytes, is_active)
 }
 
 /// Escapes a text, but keeps its line breaks and tabs.

@@ -39,11 +39,11 @@ pub fn encode(
     }
     if let Some(id) = in_reply_to {
         writer.raw(", \"in_reply_to\": ");
-        writer.integer(id);
+        writer.signed(id);
     }
     if let Some(id) = msg_id {
         writer.raw(", \"msg_id\": ");
-        writer.integer(id);
+        writer.signed(id);
     }
     writer.raw("}}\n");
 }

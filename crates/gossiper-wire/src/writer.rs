@@ -1,5 +1,6 @@
 //! JSON with the spacing of Python's `json.dumps`, appended to a buffer.
 
+use core::fmt::NumBuffer;
 use std::borrow::Cow;
 
 use crate::dialect::{Acked, Rumor, RumorId, Stream};
@@ -71,8 +72,13 @@ impl<'o> Writer<'o> {
     }
 
     #[inline]
-    pub(crate) fn integer(&mut self, number: impl itoa::Integer) {
-        self.raw(itoa::Buffer::new().format(number));
+    pub(crate) fn integer(&mut self, number: impl Into<u64>) {
+        self.raw(number.into().format_into(&mut NumBuffer::new()));
+    }
+
+    #[inline]
+    pub(crate) fn signed(&mut self, number: i64) {
+        self.raw(number.format_into(&mut NumBuffer::new()));
     }
 
     fn array<T: Print>(&mut self, elements: &[T]) {

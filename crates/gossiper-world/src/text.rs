@@ -1,22 +1,16 @@
 //! Texts with names and output of nodes.
 
+use gossiper_text::escape;
+
 /// The first `chars_max` characters of a text, with a note if there are more. Control characters
-/// are escaped, so that a node can't send commands to the terminal.
+/// and bidirectional overrides are escaped, so that a node can't send commands to the terminal.
 pub fn cut(text: &str, chars_max: usize) -> String {
     let (head, rest) = match text.char_indices().nth(chars_max) {
         Some((end, _)) => (&text[..end], format!("… ({} bytes)", text.len())),
         None => (text, String::new()),
     };
-    let mut shown = String::with_capacity(head.len());
-    for char in head.chars() {
-        match char {
-            // Stack traces are indented with tabs.
-            '\t' => shown.push_str("    "),
-            _ if char.is_control() => shown.extend(char.escape_default()),
-            _ => shown.push(char),
-        }
-    }
-    shown + &rest
+    // Stack traces are indented with tabs.
+    escape::line(head.replace('\t', "    ").as_bytes()) + &rest
 }
 
 /// A number with its noun: "1 node", "2 nodes".
@@ -65,6 +59,7 @@ mod tests {
     #[test]
     fn control_characters_are_escaped() {
         assert_eq!(cut("\u{1b}[2J\r\"x\\\u{9b}", 9), "\\u{1b}[2J\\r\"x\\\\u{9b}");
+        assert_eq!(cut("a\u{202e}b", 9), "a\\u{202e}b");
         assert_eq!(cut("\tat main", 9), "    at main");
     }
 }

@@ -43,10 +43,7 @@ pub fn command(name: &str, arguments: &[&str], flags: &[String]) -> String {
 /// Our output escapes the characters that a terminal would act on, and the shell would take such an escape literally. So
 /// `printf` makes those characters. A line break stays as it is, because `$(…)` would drop it.
 fn quote(word: &str) -> String {
-    let needs_printf = |char: char| {
-        (char.is_control() && char != '\n')
-            || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-    };
+    let needs_printf = |char| gossiper_text::escape::is_active(char) && char != '\n';
     let plain = |text| shlex::try_quote(text).expect("NUL is a control character");
     let (mut quoted, mut start) = (String::new(), 0);
     for (at, char) in word.match_indices(needs_printf) {

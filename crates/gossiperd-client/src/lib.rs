@@ -6,7 +6,6 @@
 #![allow(missing_docs, reason = "only the other crates of the daemon use these items")]
 
 pub mod agents;
-pub mod escape;
 pub mod events;
 pub mod notes;
 pub mod pages;
@@ -21,6 +20,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+pub use gossiper_text::escape;
 use gossiperd_api::Failure;
 use reqwest::StatusCode;
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use gossiper_member::cluster::links::Reason;
+use gossiper_text::escape;
 use iroh::endpoint::{ConnectingError, ConnectionError, TransportErrorCode};
 
 /// How many characters of a peer's or the system's own words are kept.
@@ -162,11 +163,7 @@ impl Cause {
 
 /// Makes foreign words fit into one line.
 pub(super) fn detail(text: &str) -> Arc<str> {
-    // The separators of lines and paragraphs, and the bidirectional overrides and isolates.
-    let is_active = |char: char| {
-        char.is_control() || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-    };
-    let printable = text.chars().map(|char| if is_active(char) { ' ' } else { char });
+    let printable = text.chars().map(|char| if escape::is_active(char) { ' ' } else { char });
     String::from_iter(printable.take(DETAIL_MAX)).into()
 }
 

@@ -41,8 +41,8 @@ fn reads_like_a_receipt(file: &Path) -> bool {
     if !file.extension().is_some_and(|it| it.eq_ignore_ascii_case("txt")) || !is_small() {
         return false;
     }
-    // Only ASCII matters here. Without its zero bytes, UTF-16 reads like any other encoding.
-    fs::read(file).is_ok_and(|it| is_form(&String::from_utf8_lossy(&it).replace('\0', "")))
+    // Only ASCII matters here, so a name in another encoding does no harm.
+    fs::read(file).is_ok_and(|it| is_form(&encoding_rs::UTF_8.decode(&it).0))
 }
 
 /// Whether a text has a field such as `Name: Ann`, and no code. A platform also copies into the

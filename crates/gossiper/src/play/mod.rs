@@ -192,14 +192,7 @@ fn try_run(args: &PlayArgs) -> Result<u8, Failure> {
 
 /// Escapes control characters, so that a node can't send commands to the terminal.
 fn shown(text: &str) -> String {
-    let mut line = String::with_capacity(text.len() + 1);
-    for char in text.chars() {
-        match char {
-            _ if char.is_control() && char != '\n' => line.extend(char.escape_default()),
-            _ => line.push(char),
-        }
-    }
-    line + "\n"
+    gossiper_text::escape::lines(text.as_bytes()) + "\n"
 }
 
 /// Prints to stdout. If its reader is gone, that isn't an error.

@@ -40,9 +40,8 @@ impl Package {
             name.ends_with(".go") && !name.ends_with("_test.go") && file.is_file()
         };
         for file in entries(folder).into_iter().filter(is_source) {
-            let text = fs::read_to_string(&file).unwrap_or_default();
-            let has =
-                |start| text.trim_start_matches('\u{feff}').lines().any(|it| it.starts_with(start));
+            let text = gossiper_lab::input::read(&file).unwrap_or_default();
+            let has = |start| text.lines().any(|it| it.starts_with(start));
             if has("package main") && !has("//go:build ignore") {
                 if has("func main(") {
                     let mains = if has("//go:build ") { &mut tagged } else { &mut package.mains };

@@ -1,0 +1,5 @@
+//! Escapes other people's text for terminals, in the workbench and in the daemon's commands.
+//!
+//! This crate is internal to gossiper. Its interface can change in any version.
+
+pub mod escape;
