@@ -19,7 +19,7 @@ export interface Options {
   ca?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined;
   /** A file with those certificates, which is read again when they reject a node. Only in Node. */
   caFile?: string | URL | undefined;
-  /** Reports outages, gaps, and arguments that are ignored. The default is `console.warn`. */
+  /** Reports outages and gaps. The default is `console.warn`. */
   onWarning?: (warning: string) => void;
 }
 

@@ -4,7 +4,7 @@ import { MessageCursor } from "./cursors.js";
 import { patternsOf, prefixOf, segment } from "./encoding.js";
 import { Latest } from "./latest.js";
 import { Nodes } from "./nodes.js";
-import { OptionChecker } from "./options.js";
+import { optionsOf } from "./options.js";
 import { Reader } from "./reader.js";
 import { Subscription } from "./subscription.js";
 import { Topic } from "./topic.js";
@@ -16,7 +16,6 @@ import { print } from "./warnings.js";
 /** @implements {api.Gossiper} */
 export class Gossiper {
   #nodes;
-  #options;
   /** @type {Set<Closable>} */
   #active = new Set();
 
@@ -24,19 +23,18 @@ export class Gossiper {
   constructor(urls, ...rest) {
     const warn = rest[0]?.onWarning ?? print;
     if (typeof warn !== "function") throw new TypeError("onWarning must be a function");
-    this.#options = new OptionChecker(warn);
-    this.#nodes = new Nodes([urls].flat(), this.#options.check("Gossiper", rest), warn);
+    this.#nodes = new Nodes([urls].flat(), optionsOf("Gossiper", rest), warn);
   }
 
   /** @type {api.Gossiper["topic"]} */
   topic(name, ...rest) {
-    this.#options.check("topic", rest);
-    return new Topic(this, this.#nodes, this.#active, this.#options, name);
+    optionsOf("topic", rest);
+    return new Topic(this, this.#nodes, this.#active, name);
   }
 
   /** @type {api.Gossiper["messages"]} */
   messages(patterns, ...rest) {
-    const options = this.#options.check("messages", rest);
+    const options = optionsOf("messages", rest);
     const { reader: name, since = name ? "start" : "now", autoConfirm, signal } = options;
     if (name === undefined && autoConfirm !== undefined) {
       throw new TypeError("autoConfirm needs a reader");
@@ -49,20 +47,20 @@ export class Gossiper {
 
   /** @type {api.Gossiper["history"]} */
   history(patterns, ...rest) {
-    const { since = "start", signal } = this.#options.check("history", rest);
+    const { since = "start", signal } = optionsOf("history", rest);
     const cursor = new MessageCursor(patternsOf(patterns), since, this.#nodes.warn);
     return new Subscription(this.#nodes, this.#active, cursor, { isHistory: true, signal });
   }
 
   /** @type {api.Gossiper["latest"]} */
   latest(patterns, ...rest) {
-    const { prefix, signal } = this.#options.check("latest", rest);
+    const { prefix, signal } = optionsOf("latest", rest);
     return new Latest(this.#nodes, this.#active, patternsOf(patterns), prefixOf(prefix), signal);
   }
 
   /** @type {api.Gossiper["members"]} */
   async members(...rest) {
-    const { signal } = this.#options.check("members", rest);
+    const { signal } = optionsOf("members", rest);
     const request = { path: "/v1/members", field: "members", signal };
     /** @type {api.Member[]} */
     const members = (await this.#nodes.request(request)).body.members;
@@ -76,7 +74,7 @@ export class Gossiper {
 
   /** @type {api.Gossiper["removeReader"]} */
   async removeReader(name, ...rest) {
-    const { signal } = this.#options.check("removeReader", rest);
+    const { signal } = optionsOf("removeReader", rest);
     const path = `/v1/readers/${segment(name)}`;
     await this.#nodes.request({ method: "DELETE", path, expects: "", signal });
   }

@@ -18,12 +18,12 @@ import { Hold } from "./hold.js";
 import { importItems } from "./import.js";
 import { Listing } from "./listing.js";
 import { BYTES } from "./nodes.js";
+import { optionsOf } from "./options.js";
 import { View } from "./view.js";
 import { randomKey, sendOnce, withCondition } from "./writes.js";
 
 /** @import * as api from "../types.js" */
 /** @import { Closable, Nodes, Request } from "./nodes.js" */
-/** @import { OptionChecker } from "./options.js" */
 
 const LINE_FEED = 10;
 // The status of a write that is stored, but has missed its `reach` or `zones`.
@@ -35,21 +35,19 @@ export class Topic {
   #gossiper;
   #nodes;
   #active;
-  #options;
   #path;
   #listing;
   #pattern;
 
   /**
    * @param {api.Gossiper} gossiper @param {Nodes} nodes @param {Set<Closable>} active
-   * @param {OptionChecker} options @param {string} name
+   * @param {string} name
    */
-  constructor(gossiper, nodes, active, options, name) {
+  constructor(gossiper, nodes, active, name) {
     this.name = name;
     this.#gossiper = gossiper;
     this.#nodes = nodes;
     this.#active = active;
-    this.#options = options;
     this.#path = `/v1/topics/${segment(name)}`;
     this.#listing = new Listing(nodes, this.#path);
     this.#pattern = name.replace(/[\\*>]/g, "\\$&");
@@ -57,13 +55,13 @@ export class Topic {
 
   /** @type {api.Topic["publish"]} */
   async publish(payload, ...rest) {
-    const options = this.#options.check("publish", rest);
+    const options = optionsOf("publish", rest);
     return this.#publish({ path: `${this.#path}/messages` }, encode(payload), options);
   }
 
   /** @type {api.Topic["publishBatch"]} */
   async publishBatch(payloads, ...rest) {
-    const options = this.#options.check("publishBatch", rest);
+    const options = optionsOf("publishBatch", rest);
     if (!Array.isArray(payloads)) throw new TypeError("a batch is an array of payloads");
     const lines = payloads.map(encode);
     if (lines.some((line) => line.includes(LINE_FEED))) {
@@ -78,12 +76,14 @@ export class Topic {
 
   /** @type {api.Topic["set"]} */
   async set(key, value, ...rest) {
-    const options = this.#options.check("set", rest);
+    const options = optionsOf("set", rest);
     const { ttl, lifetime } = options;
     /** @type {import("./encoding.js").Query} */
     const query = {};
     if (lifetime !== undefined) {
-      if (ttl !== undefined) this.#options.warn("set() ignores ttl, because it also has lifetime");
+      if (ttl !== undefined && ttl !== null) {
+        throw new TypeError("ttl and lifetime are the same option: pass one of them");
+      }
       query.lifetime = duration("lifetime", lifetime);
     } else if (ttl !== undefined && ttl !== null) {
       query.lifetime = duration("ttl", ttl);
@@ -94,24 +94,24 @@ export class Topic {
 
   /** @type {api.Topic["remove"]} */
   async remove(key, ...rest) {
-    const options = this.#options.check("remove", rest);
+    const options = optionsOf("remove", rest);
     return this.#change({ method: "DELETE", path: this.#pathOf(key) }, options);
   }
 
   /** @type {api.Topic["get"]} */
   async get(key, ...rest) {
-    const value = await this.#get(key, this.#options.check("get", rest));
+    const value = await this.#get(key, optionsOf("get", rest));
     return value && decode(value);
   }
 
   /** @type {api.Topic["getBytes"]} */
   async getBytes(key, ...rest) {
-    return this.#get(key, this.#options.check("getBytes", rest));
+    return this.#get(key, optionsOf("getBytes", rest));
   }
 
   /** @type {api.Topic["removePrefix"]} */
   async removePrefix(prefix, ...rest) {
-    const { signal } = this.#options.check("removePrefix", rest);
+    const { signal } = optionsOf("removePrefix", rest);
     if (!prefixOf(prefix)) throw new TypeError("the prefix is empty, which would remove all keys");
     const request = { method: "DELETE", path: `${this.#path}/keys`, query: { prefix }, signal };
     const removal = { ...request, workMax: REMOVAL_TIME_MAX, field: "removed" };
@@ -120,7 +120,7 @@ export class Topic {
 
   /** @type {api.Topic["entry"]} */
   async entry(key, ...rest) {
-    const { signal } = this.#options.check("entry", rest);
+    const { signal } = optionsOf("entry", rest);
     segment(key);
     // A key is the first of those that begin with it.
     const data = await this.#listing.first(key, signal);
@@ -129,14 +129,14 @@ export class Topic {
 
   /** @type {api.Topic["entries"]} */
   async entries(...rest) {
-    const { prefix, signal } = this.#options.check("entries", rest);
+    const { prefix, signal } = optionsOf("entries", rest);
     const { entries } = await this.#listing.read(prefixOf(prefix), signal);
     return entries.map((data) => entryOf(this.name, data));
   }
 
   /** @type {api.Topic["revisions"]} */
   async revisions(key, ...rest) {
-    const { limit = Infinity, signal } = this.#options.check("revisions", rest);
+    const { limit = Infinity, signal } = optionsOf("revisions", rest);
     if (!(limit >= 1 && Math.floor(limit) === limit)) {
       throw new TypeError("limit must be a positive integer");
     }
@@ -151,7 +151,7 @@ export class Topic {
   async restore(key, ...rest) {
     // Ignoring it, as other methods do, would restore the wrong value.
     if (typeof rest[0] === "string") throw new TypeError("restore() takes the id as { id }");
-    const { id, ...options } = this.#options.check("restore", rest);
+    const { id, ...options } = optionsOf("restore", rest);
     const present = await this.entry(key, { signal: options.signal });
     const condition = present ? { ifMatch: present.id } : { ifAbsent: true };
     for await (const it of this.#revisions(key, 100, options.signal)) {
@@ -168,14 +168,13 @@ export class Topic {
 
   /** @type {api.Topic["exportKeys"]} */
   async exportKeys(...rest) {
-    const { prefix, signal } = this.#options.check("exportKeys", rest);
+    const { prefix, signal } = optionsOf("exportKeys", rest);
     return exportOf(await this.#listing.forExport(prefixOf(prefix), signal));
   }
 
   /** @type {api.Topic["importKeys"]} */
   async importKeys(content, ...rest) {
-    // A misspelled `dryRun` must not write.
-    const options = this.#options.require("importKeys", rest);
+    const options = optionsOf("importKeys", rest);
     const prefix = prefixOf(options.prefix);
     const items = parse(content, prefix);
     return importItems(this.#nodes, this.#path, this.#listing, items, { ...options, prefix });
@@ -183,7 +182,7 @@ export class Topic {
 
   /** @type {api.Topic["view"]} */
   async view(...rest) {
-    const { cache: file, renewals = true, signal, ...options } = this.#options.check("view", rest);
+    const { cache: file, renewals = true, signal, ...options } = optionsOf("view", rest);
     if (typeof renewals !== "boolean") throw new TypeError("renewals must be true or false");
     const [nodes, prefix] = [this.#nodes, prefixOf(options.prefix)];
     const cache = file === undefined ? undefined : new Cache(file, this.name, prefix, nodes.report);
@@ -192,7 +191,7 @@ export class Topic {
 
   /** @type {api.Topic["hold"]} */
   async hold(key, value, ...rest) {
-    const { ttl = NaN, signal } = this.#options.check("hold", rest);
+    const { ttl = NaN, signal } = optionsOf("hold", rest);
     const held = { path: this.#pathOf(key), key, body: encode(value), ttl };
     return new Hold(this.#nodes, this.#active, held).open(signal);
   }
@@ -240,7 +239,7 @@ export class Topic {
   /** @param {Request} request @param {api.SetOptions} options */
   #change(request, { retry, ifMatch, ifAbsent, ...options }) {
     if (retry !== undefined && typeof retry !== "boolean") {
-      this.#options.warn("the option retry is ignored unless it is true or false");
+      throw new TypeError("the option retry must be true or false");
     }
     return this.#write(withCondition({ ...request, retry }, ifMatch, ifAbsent), options);
   }

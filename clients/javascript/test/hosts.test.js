@@ -9,13 +9,13 @@ import { take, test, waitUntil } from "./cluster.js";
 
 const times = (count, call) => Array.from({ length: count }, call);
 
-test("every method warns once of what it ignores", async (cluster) => {
-  const warnings = [];
-  const onWarning = (warning) => warnings.push(warning);
-  const gossiper = cluster.client(await cluster.node(), { onWarning, retries: 3 });
-  assert.match(warnings.pop(), /^Gossiper\(\) ignores the unknown option "retries".*retryFor/);
+test("every method refuses what it would ignore", async (cluster) => {
+  const node = await cluster.node();
+  assert.throws(() => cluster.client(node, { retries: 3 }), /unknown option "retries".*retryFor/);
+  const gossiper = cluster.client(node);
   const topic = gossiper.topic("t");
-  await topic.messages({ reader: "r", autoConfirm: true }).ready();
+  const refuses = (call, message) =>
+    assert.rejects(async () => call(), { name: "TypeError", message });
   const tables = [
     [gossiper, { topic: ["t"], messages: ["t"], history: ["t"], latest: ["t"], members: [] }],
     [gossiper, { removeReader: ["r"] }],
@@ -23,11 +23,9 @@ test("every method warns once of what it ignores", async (cluster) => {
     [topic, { get: ["k"], getBytes: ["k"], messages: [], history: [], latest: [] }],
   ];
   for (const [object, table] of tables) {
-    const name = object === topic ? "typo" : "mistake";
     for (const [method, first] of Object.entries(table)) {
-      for (const _ of [1, 2]) await object[method](...first, { [name]: 1, unset: undefined });
-      assert.equal(warnings.length, 1, method);
-      assert.ok(warnings.pop().startsWith(`${method}() ignores the unknown option "${name}"`));
+      const call = () => object[method](...first, { unset: undefined, typo: 1 });
+      await refuses(call, new RegExp(`^${method}\\(\\) doesn't take the unknown option "typo"`));
     }
   }
   const mistakes = [
@@ -36,12 +34,11 @@ test("every method warns once of what it ignores", async (cluster) => {
     [() => gossiper.messages("a", "b"), /as an array/],
     [() => topic.publish("a", {}, { reach: 2 }), /after its options/],
     [() => topic.remove("k", { retry: 0 }), /true or false/],
-    [() => topic.set("k", "v", { ttl: 1, lifetime: 60_000 }), /ignores ttl/],
+    [() => topic.set("k", "v", { ttl: 1, lifetime: 60_000 }), /the same option/],
   ];
-  for (const [call, warning] of mistakes) {
-    await call();
-    assert.match(warnings.splice(0).join(), warning);
-  }
+  for (const [call, message] of mistakes) await refuses(call, message);
+  const { topics } = await (await fetch(`${node.url}/v1/topics`)).json();
+  assert.deepEqual(topics, []);
 });
 
 test("ttl is another name for lifetime", async (cluster) => {
