@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use anstyle::{AnsiColor, Style};
 use gossiper_lab::compare::{Comparison, Row, Spread};
+use gossiper_text::{escape, layout};
 
 const HEADS: [&str; 8] = [
     "",
@@ -35,26 +36,23 @@ pub(super) fn text(comparison: &Comparison, is_piped: bool) -> String {
             );
         }
     }
-    let mut widths = HEADS.map(str::len);
-    for row in rows() {
-        for (width, cell) in widths.iter_mut().zip(cells(row, comparison, is_piped)) {
-            *width = cell.chars().count().max(*width);
-        }
-    }
-    let line = |cells: [String; 8]| {
-        let columns = cells.iter().zip(widths).zip(HEADS);
+    let shown = |cells: [String; 8]| {
+        let columns = cells.into_iter().zip(HEADS);
         let shown = columns.filter(|&(_, head)| !is_piped || head != "complete");
-        let padded = shown.map(|((cell, width), _)| format!("  {cell:<width$}"));
-        padded.collect::<String>().trim_end().to_owned()
+        shown.map(|(cell, _)| escape::line(cell.as_bytes())).collect()
     };
+    let table = rows().map(|row| cells(row, comparison, is_piped));
+    let mut lines =
+        layout::aligned([HEADS.map(str::to_owned)].into_iter().chain(table).map(shown)).into_iter();
+    let mut next_line = || lines.next().unwrap_or_default();
     let (bold, red) = (Style::new().bold(), AnsiColor::Red.on_default());
-    let _ = writeln!(text, "{}", line(HEADS.map(str::to_owned)));
+    let _ = writeln!(text, "  {}", next_line());
     for case in &comparison.cases {
         let _ = writeln!(text, "{bold}{}{bold:#}", case.title);
         for row in &case.rows {
             let is_whole = row.reached.is_some_and(|reached| reached.median == 1.0);
             let style = if is_whole { Style::new() } else { red };
-            let _ = writeln!(text, "{style}{}{style:#}", line(cells(row, comparison, is_piped)));
+            let _ = writeln!(text, "{style}  {}{style:#}", next_line());
         }
     }
     text + "\n" + &notes(comparison, is_piped).join("\n")

@@ -31,7 +31,7 @@ pub(super) fn table(names: Nodes, nodes: &[Listing]) -> String {
     // Shorter numbers are smaller.
     all.sort_by_key(|value| value.len());
     let titles: Vec<String> = all.iter().map(|value| text::cut(value, VALUE_CHARS_MAX)).collect();
-    let width = |title: &String| title.chars().count() + 2;
+    let width = |title: &String| gossiper_text::layout::width(title) + 2;
     let fits = !all.is_empty() && titles.iter().map(width).sum::<usize>() <= WIDTH_MAX;
     let mut rows =
         vec![format!("node  {}", if fits { titles.join("  ") } else { "values".into() })];

@@ -3,13 +3,11 @@
 //! A pipe gets one line per member. It begins with the columns that scripts know: the name, the state, the time in
 //! that state, and the zone. A terminal gets a table, and below it a sentence about each member in trouble.
 
-use std::io::Write as _;
 use std::time::Duration;
 
+use gossiper_text::layout;
 use gossiperd_api::cluster::{Health, Member};
 use gossiperd_client::escape;
-use tabwriter::TabWriter;
-use textwrap::{Options, WordSeparator, WordSplitter, WrapAlgorithm};
 
 use crate::commands::format::Format;
 
@@ -101,14 +99,10 @@ pub(super) fn table(rows: &[Row], status: Option<String>) -> Vec<String> {
     let head = ["NAME", "STATE", "FOR", "ZONE", "ADDRESS", "LAG"].map(String::from);
     let cells = Vec::from_iter(rows.iter().map(Row::cells));
     let has_zones = rows.iter().any(|row| row.member.zone.is_some());
-    let mut table = TabWriter::new(Vec::new());
-    for row in [&head].into_iter().chain(&cells) {
+    let mut lines = layout::aligned([&head].into_iter().chain(&cells).map(|row| {
         let shown = row.iter().zip(&head).filter(|(_, title)| has_zones || *title != "ZONE");
-        let line = Vec::from_iter(shown.map(|(cell, _)| &**cell)).join("\t");
-        writeln!(table, "{line}").expect("a vector takes all bytes");
-    }
-    let table = table.into_inner().expect("a vector takes all bytes");
-    let mut lines = Vec::from_iter(String::from_utf8_lossy(&table).lines().map(String::from));
+        shown.map(|(cell, _)| cell.clone()).collect()
+    }));
 
     let name = |row: &Row| Format::Terminal.name(&row.member.name);
     let (me, others): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.is_me);
@@ -125,15 +119,9 @@ pub(super) fn table(rows: &[Row], status: Option<String>) -> Vec<String> {
     lines
 }
 
-/// Breaks a line between words, and indents the further lines. A word that fits into no line stays whole.
+/// Breaks a line between words, and indents the further lines.
 pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
-    let options = Options::new(width)
-        .subsequent_indent(INDENT)
-        .break_words(false)
-        .word_separator(WordSeparator::AsciiSpace)
-        .word_splitter(WordSplitter::NoHyphenation)
-        .wrap_algorithm(WrapAlgorithm::FirstFit);
-    textwrap::wrap(text, options).into_iter().map(String::from).collect()
+    layout::wrap(text, width, INDENT)
 }
 
 #[cfg(test)]

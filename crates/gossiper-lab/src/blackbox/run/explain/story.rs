@@ -162,16 +162,7 @@ fn pop_beyond<T>(items: &mut Vec<T>, kept: usize) -> bool {
 
 /// Breaks a text between words, so that its lines fit the screen.
 fn wrapped(text: &str) -> String {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split(' ') {
-        match lines.last_mut() {
-            Some(line) if INDENT + line.chars().count() + word.chars().count() < COLUMNS => {
-                *line += &format!(" {word}");
-            }
-            _ => lines.push(word.to_owned()),
-        }
-    }
-    lines.join("\n")
+    gossiper_text::layout::wrap(text, COLUMNS - INDENT, "").join("\n")
 }
 
 /// A duration such as "136 ms" or "8.6 s".

@@ -80,6 +80,7 @@ fn a_new_machine_is_ready_after_its_check_and_before_its_reload() {
 fn a_new_machine_is_ready_at_an_isolated_node_that_has_been_current_before_its_restart() {
     let cluster = Cluster::new();
     let mut nodes = cluster.nodes(2, &[]);
+    nodes.iter().for_each(|it| it.api.wait_until_ready());
     set(&nodes[0], "k", "good");
     nodes.iter_mut().for_each(|it| it.kill());
     nodes[0].start();
