@@ -167,7 +167,7 @@ class Cluster(ExitStack):
 
     def fake(self, answer: Callable[[BaseHTTPRequestHandler], object]) -> str:
         """Returns the URL of a server that calls `answer`, and then closes the connection."""
-        methods = {f"do_{method}": answer for method in ("GET", "POST", "PUT", "DELETE")}
+        methods = {f"do_{it}": answer for it in ("GET", "POST", "PUT", "DELETE", "CONNECT")}
         handler = type("Handler", (BaseHTTPRequestHandler,), methods)
         # A client that is closed while it connects may send nothing, and would block a lone thread.
         server = ThreadingHTTPServer(("127.0.0.1", 0), handler)

@@ -2,6 +2,7 @@
 
 import os
 import ssl
+import traceback
 
 import pytest
 from cluster import wait_until
@@ -130,6 +131,15 @@ def test_a_tunnel_through_a_proxy_still_verifies_the_node(cluster, monkeypatch):
     assert proxy.visits == [(node.address, "me:hunter2")]
     with pytest.raises(UnavailableError, match="pass ca_file"):
         cluster.client(node, retry_for=1e9).members()
+
+
+@pytest.mark.parametrize("answer", [b"HTTP/1.0 407 Log in\r\n\r\n", b"SSH-2.0\r\n\r\n"])
+def test_a_traceback_does_not_show_the_password_of_a_proxy(cluster, monkeypatch, answer):
+    proxy = cluster.fake(lambda it: it.wfile.write(answer))
+    monkeypatch.setenv("HTTPS_PROXY", proxy.replace("//", "//me:hunter2@"))
+    with pytest.raises(UnavailableError, match=r"407 Log in|isn't valid HTTP") as caught:
+        cluster.client("https://node.test", retry_for=0).members()
+    assert "hunter2" not in "".join(traceback.format_exception(caught.value))
 
 
 def test_a_password_in_the_url_is_sent_but_not_shown(cluster):

@@ -186,7 +186,9 @@ class _Connector(aiohttp.TCPConnector):
         try:
             connection = await super().connect(*args, **options)
         except Exception as error:
-            raise ConnectError(_reason_of(error)) from error
+            # The text of a proxy's refusal has the proxy's URL, with its password.
+            cause = None if isinstance(error, aiohttp.ClientResponseError) else error
+            raise ConnectError(_reason_of(error)) from cause
         connection.__class__ = _Connection
         self._lent.add(connection)
         return connection
