@@ -169,3 +169,16 @@ def test_uvloop_verifies_certificates(cluster):
     assert uvloop.run(members(ca_file=cluster.folder / "ca.pem"))
     with pytest.raises(UnavailableError, match="pass ca_file"):
         uvloop.run(members())
+
+
+def test_the_cookie_of_a_load_balancer_returns_unchanged(cluster):
+    def answer(request):
+        seen.append(request.headers["cookie"])
+        request.wfile.write(b"HTTP/1.0 403 No\r\nSet-Cookie: AWSALB=a/b+c==; Path=/\r\n\r\n")
+
+    seen = []
+    client = cluster.client(cluster.fake(answer))
+    for _ in range(2):
+        with pytest.raises(RefusedError):
+            client.members()
+    assert seen == [None, "AWSALB=a/b+c=="]

@@ -105,7 +105,8 @@ class Session:
             proxy=proxy.url if proxy and not proxy.is_socks else None,
             timeout=NO_TIMEOUT,
             # A load balancer may use a cookie to keep a client at one node, also at an IP address.
-            cookie_jar=aiohttp.CookieJar(unsafe=True),
+            # By default, aiohttp would put quotes around a value in Base64.
+            cookie_jar=aiohttp.CookieJar(unsafe=True, quote_cookie=False),
             response_class=_Response,
             middlewares=[_fail_without_retry],
         )
