@@ -1,6 +1,8 @@
 """Nodes and proxies that die, hang, restart, or lose answers."""
 
+import asyncio
 import json
+import ssl
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler
 from itertools import islice
@@ -10,6 +12,7 @@ import pytest
 from cluster import Cluster, wait_until
 
 from gossiper import Change, GossiperError, Message, RefusedError, UnavailableError
+from gossiper._http import LinkError, Session
 from gossiper._nodes import Nodes
 from gossiper._seen import WINDOW
 from gossiper.sync import Subscription
@@ -273,3 +276,27 @@ def test_a_damaged_key_never_looks_absent(cluster, caplog, monkeypatch):
         assert view["k"] == "precious" and not view.is_current
         topic.set("k", "new")
         assert next(changes).value == "new"
+
+
+@pytest.mark.parametrize("ending", [b"", b"HTTP/1.1 502 Bad Gateway\r\n\r\n"])
+def test_a_busy_program_gets_what_has_arrived_before_a_stream_broke(ending: bytes) -> None:
+    async def main() -> None:
+        peers: asyncio.Queue[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = asyncio.Queue()
+        server = await asyncio.start_server(lambda *it: peers.put_nowait(it), "127.0.0.1")
+        url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        session = Session(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), None)
+        sending = asyncio.create_task(session.send("GET", url, {}))
+        reader, writer = await peers.get()
+        writer.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+        response = await sending
+        writer.write(b"4\r\nlast\r\n" + ending)
+        writer.write_eof()
+        await reader.read()  # The client closes its side when it notices the failure.
+        assert await response.read_chunk() == b"last"
+        with pytest.raises(LinkError):
+            await response.read_chunk()
+        await session.aclose()
+        writer.close()
+        server.close()
+
+    asyncio.run(main())

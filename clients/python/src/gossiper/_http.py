@@ -30,6 +30,8 @@ IDLE_MAX = 5.0
 WHOLE_BODY_MAX = 1 << 20
 SOCKS_PORT = 1080
 NO_TIMEOUT = aiohttp.ClientTimeout(total=None)
+# aiohttp raises `RuntimeError` if it has closed the connection because of an invalid chunk.
+READ_ERRORS = (aiohttp.ClientError, aiohttp.http.HttpProcessingError, OSError, RuntimeError)
 _log = logging.getLogger("gossiper.http")
 
 
@@ -62,7 +64,14 @@ class Response:
         """Returns all that has arrived of the body, or nothing at its end."""
         try:
             return await self._raw.content.readany()
-        except (aiohttp.ClientError, aiohttp.http.HttpProcessingError, OSError) as error:
+        except READ_ERRORS as error:
+            # aiohttp reports a failure ahead of the data that has arrived before it. That data may
+            # have the last messages of a dead node, which no other node can send.
+            rest = getattr(self._raw.content, "_buffer", None)
+            if rest and not self._raw.content.is_eof():
+                chunk = b"".join(rest)
+                rest.clear()
+                return chunk
             raise LinkError("connection lost") from error
 
     async def read(self, on_chunk: Callable[[], None]) -> None:
