@@ -66,7 +66,13 @@ export class Endpoint {
     // Mocks replace `request`, and programs replace `globalAgent`, so both are read each time.
     const outgoing = builtin(protocol === "https:" ? "node:https" : "node:http").request(options);
     const reply = new Promise((resolve, reject) => {
-      outgoing.on("response", (/** @type {any} */ incoming) => resolve(new NodeReply(incoming)));
+      outgoing.on("response", (/** @type {any} */ incoming) => {
+        // A refusal can overtake a large body. Node would go on sending that, even after `close()`.
+        if (incoming.statusCode >= 300) {
+          incoming.on("end", () => outgoing.writableFinished || outgoing.destroy());
+        }
+        resolve(new NodeReply(incoming));
+      });
       outgoing.on("error", reject);
     });
     outgoing.end(body);

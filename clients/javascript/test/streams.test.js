@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { globalAgent } from "node:http";
+import { createServer } from "node:net";
 import { test as unitTest } from "node:test";
 import { Parser } from "../src/events.js";
 import { Endpoint } from "../src/transport.js";
@@ -74,4 +76,19 @@ test("the time that a cache file takes to load is no silence of the node", async
   const view = await View.open(nodes, new Set(), "t", { prefix: "", cache, renewals: true });
   cluster.cleanups.push(() => view.close());
   assert.deepEqual([view.get("k"), warnings], ["new", []]);
+});
+
+unitTest("a refusal ends the upload that it has overtaken", async (t) => {
+  const server = createServer({ pauseOnConnect: true }, (socket) => {
+    t.after(() => socket.destroy());
+    socket.write("HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n");
+  });
+  t.after(() => server.close());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const { port } = server.address();
+  const request = { method: "PUT", path: "/", headers: {}, body: new Uint8Array(32 << 20) };
+  const { reply } = new Endpoint(`http://127.0.0.1:${port}`).send(request);
+  const [socket] = globalAgent.sockets[globalAgent.getName({ host: "127.0.0.1", port })];
+  assert.equal(await (await reply).read(), undefined);
+  assert.ok(socket.destroyed);
 });
