@@ -1,5 +1,6 @@
 """Proxy variables and TLS."""
 
+import asyncio
 import os
 import ssl
 import traceback
@@ -182,3 +183,18 @@ def test_the_cookie_of_a_load_balancer_returns_unchanged(cluster):
         with pytest.raises(RefusedError):
             client.members()
     assert seen == [None, "AWSALB=a/b+c=="]
+
+
+@pytest.mark.parametrize("is_secure", [False, True])
+def test_a_single_attempt_avoids_a_connection_that_closed_while_the_loop_stood(cluster, is_secure):
+    node = cluster.tls_node() if is_secure else cluster.node()
+    ca_file = cluster.folder / "ca.pem" if is_secure else None
+
+    async def main():
+        async with Gossiper(node.url, ca_file=ca_file) as client:
+            await client.topic("t").set("k", "old")
+            node.kill()
+            node.start()
+            await client.topic("t").set("k", "new", retry=False)
+
+    asyncio.run(main())
