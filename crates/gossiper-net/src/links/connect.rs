@@ -7,8 +7,8 @@ use std::time::Instant;
 use gossiper_core::NodeId;
 use gossiper_member::cluster::links::Reason;
 use gossiper_member::format::greeting::Greeting;
-use iroh::EndpointId;
 use iroh::endpoint::{Connection, ConnectionError, SendStream, VarInt};
+use iroh::{EndpointId, TransportAddr};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -193,6 +193,13 @@ impl Links {
         let (name, run) = (greeting.member.name.clone(), Run::of(&greeting));
         let connected = state.links.connected(id, greeting, is_dialer, now);
         let connected = state.note_greeting(&name, run, id, connected, now);
+        if connected == Err(Reason::Outdated) {
+            for path in connection.paths().iter() {
+                if let TransportAddr::Ip(from) = *path.remote_addr() {
+                    state.outages.on_outdated(from, now);
+                }
+            }
+        }
         let opened = connected.map(|peer| {
             let (wire, queue) = Wire::new(connection.clone(), peer, proofs);
             if is_dialer {

@@ -74,6 +74,11 @@ impl Links {
         self.state().outages.on_handshake(from, Instant::now());
     }
 
+    /// Whether this node has recently refused the node at this address for its age.
+    pub(super) fn is_outdated(&self, address: &TransportAddr) -> bool {
+        matches!(*address, TransportAddr::Ip(it) if self.state().outages.is_outdated(it, Instant::now()))
+    }
+
     /// A dial has failed. There is no cause if another connection has won.
     pub(super) fn on_failed(
         &self,

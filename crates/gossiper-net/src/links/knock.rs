@@ -104,12 +104,14 @@ impl Links {
             let trouble = match self.clone().resolve(host.clone()).await {
                 Ok(found) if found.iter().all(|address| known.contains(address)) => None,
                 Ok(found) => {
+                    let is_outdated = found.iter().any(|it| self.is_outdated(it));
                     let unknown = some_of(found.into_iter().filter(|it| !known.contains(it)));
                     let answer = self.knock(unknown).await;
                     Some(match (mem::replace(&mut last_answer, answer), answer) {
                         // A node that shuts down can refuse a single knock.
                         (Answer::Refusal, Answer::Refusal) => Cause::LocalSameName,
                         (_, Answer::Stranger) => Cause::Stranger,
+                        _ if is_outdated => Cause::Outdated,
                         _ => Cause::Silent,
                     })
                 }

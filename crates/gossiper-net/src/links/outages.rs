@@ -147,6 +147,8 @@ pub(super) struct Outages {
     heard: HashMap<SocketAddr, Option<Span>>,
     /// Why the last discovery probe at each host in `--join` has failed.
     probes: HashMap<String, Cause>,
+    /// When this node last refused a node at each address for its age. A probe only makes such a seed dial back in vain.
+    outdated: HashMap<SocketAddr, Instant>,
     /// When a member last said that it talks to another node with this node's name.
     displaced: Option<Instant>,
     /// When a host last refused this node's probes in the way that it refuses a twin's.
@@ -157,10 +159,18 @@ pub(super) struct Outages {
 
 impl Outages {
     pub(super) fn new(me: &Greeting, started: Instant) -> Self {
-        let (records, heard, probes) = Default::default();
+        let (records, heard, probes, outdated) = Default::default();
         let (displaced, probe_refused, storage_error) = Default::default();
-        let mut outages =
-            Self { started, records, heard, probes, displaced, probe_refused, storage_error };
+        let mut outages = Self {
+            started,
+            records,
+            heard,
+            probes,
+            outdated,
+            displaced,
+            probe_refused,
+            storage_error,
+        };
         // A twin that knocks here is left out, like the twin of a connected member.
         outages.on_connected(&me.member.name, Run::of(me), 0, started);
         outages
@@ -291,6 +301,17 @@ impl Outages {
         let is_alone = || self.records.values().filter(|it| it.open.is_some()).count() <= 1;
         self.displaced.is_some_and(is_recent)
             || self.probe_refused.is_some_and(is_recent) && is_alone()
+    }
+
+    /// This node has refused a node at this address, because its release is too old.
+    pub(super) fn on_outdated(&mut self, from: SocketAddr, now: Instant) {
+        self.outdated.retain(|_, at| now - *at < DIALS_WITHIN);
+        self.outdated.insert(canonical(from), now);
+    }
+
+    /// Whether that has happened recently.
+    pub(super) fn is_outdated(&self, address: SocketAddr, now: Instant) -> bool {
+        self.outdated.get(&canonical(address)).is_some_and(|&at| now - at < DIALS_WITHIN)
     }
 
     /// A discovery probe has failed for this cause, or none was needed.

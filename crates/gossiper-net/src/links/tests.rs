@@ -473,12 +473,15 @@ async fn a_node_that_is_too_old_is_refused_and_both_sides_say_what_to_do() {
     // Version 0.11.0 sends neither of these fields.
     let of_0_11 = |it: &mut Greeting| (it.takes_shortcuts, it.release) = (false, None);
     for _attempt in 0..2 {
-        let (_endpoint, connection, _stream) =
+        let (endpoint, connection, _stream) =
             greet_with(&a, secret().key_for("old"), "old", of_0_11).await;
         let error = connection.closed().await;
         assert_eq!(Cause::of_close(&error), Some(Cause::LocalOutdated));
         assert!(error.to_string().contains(&format!("upgrade it to {RELEASE}")), "{error}");
+        // A probe of a seed at this address reports that cause.
+        assert!(a.links.is_outdated(&iroh::TransportAddr::Ip(endpoint.bound_sockets()[0])));
     }
+    assert!(!a.links.is_outdated(&iroh::TransportAddr::Ip(a.endpoint.bound_sockets()[0])));
     assert_eq!(a.links.members().len(), 1);
     let lines = logged.lines();
     let advises =
