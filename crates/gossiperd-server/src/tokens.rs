@@ -221,11 +221,10 @@ fn after_commented_token(line: &str) -> Option<&str> {
     )
 }
 
-/// Whether the only line of a file is one of a list. As a token, `read orders` would be easy to guess, and get all permissions.
+/// Whether the only line of a file is one of a list. As a token, `read orders` would be easy to guess, and get all
+/// permissions. So would the word `token`, which is all that `echo "token $UNSET"` writes.
 fn is_part_of_list(line: &str) -> bool {
-    let (word, rest) = split(line);
-    let is_keyword = after_token(line).is_some() || Right::parse(word).is_some();
-    line.starts_with('#') || is_keyword && !rest.is_empty()
+    line.starts_with('#') || after_token(line).is_some() || Right::parse(split(line).0).is_some()
 }
 
 /// Checks the token of a file that has only one line.
@@ -389,6 +388,7 @@ mod tests {
     fn half_an_entry_grants_nothing_and_gets_a_warning_with_its_line() {
         for (text, warning) in [
             ("read orders", "line 1: this permission has no token"),
+            ("admin", "line 1: this permission has no token"),
             ("\nadmin >\n", "line 2: this permission has no token"),
             ("token a", "line 1: this token is refused"),
             ("# the shop\ntoken a\n# read x", "line 2: this token is refused"),
@@ -422,6 +422,7 @@ mod tests {
             ("a\0b\0", "ASCII"),
             ("token a read orders.>", "each permission on a line"),
             ("// revoked", "with #"),
+            ("token \n", "one word"),
             ("token # later\nadmin >", "one word"),
         ] {
             assert!(Tokens::parse(text).unwrap_err().contains(error), "{text:?}");
