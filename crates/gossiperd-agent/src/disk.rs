@@ -16,6 +16,13 @@ pub(super) struct Chmod {
     pub(super) file: Unsynced,
 }
 
+/// Why a file takes the place of another one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Placement {
+    Change,
+    Rollback,
+}
+
 /// The files of keys, and the agent's private files.
 ///
 /// Syncs are slow, so only the methods that store the state wait for the disk: [`Self::write_private`],
@@ -79,7 +86,7 @@ pub(super) trait Disk: Send {
     fn copy_backup(&self, backup: &str, copy: &str) -> io::Result<Option<Unsynced>>;
 
     /// Moves a private file to a key's path, where it looks newer than the file that it replaces.
-    fn place(&self, private: &str, key: &str) -> io::Result<()>;
+    fn place(&self, private: &str, key: &str, placement: Placement) -> io::Result<()>;
 
     fn delete(&self, key: &str) -> io::Result<()>;
 

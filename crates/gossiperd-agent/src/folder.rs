@@ -39,7 +39,7 @@ use self::state::{Edit, State, Undo};
 pub(super) use self::state::{Meta, Record, Records, RejectedBatch};
 use self::store::Store;
 use super::access::Access;
-use super::disk::Disk;
+use super::disk::{Disk, Placement};
 use super::sync_group::{SyncGroup, Unsynced, about};
 use super::tree::{Found, Origin, ancestors};
 
@@ -257,7 +257,7 @@ impl Folder {
         }
         self.delete_empty_folders();
         for (number, step) in steps.iter().enumerate().filter(|(_, step)| step.bytes.is_some()) {
-            let place = |()| self.place(&format!("{NEW}{number}"), step.key);
+            let place = |()| self.place(&format!("{NEW}{number}"), step.key, Placement::Change);
             self.expect(step).and_then(place).map_err(about(step.key))?;
         }
         Ok(())
@@ -291,13 +291,13 @@ impl Folder {
         Ok(innermost)
     }
 
-    fn place(&self, private: &str, key: &str) -> io::Result<()> {
+    fn place(&self, private: &str, key: &str, placement: Placement) -> io::Result<()> {
         for folder in ancestors(key) {
             if let Some(access) = self.state.access.get(folder).filter(|it| it.is_of_folder()) {
                 self.tree.restore_folder(folder, access)?;
             }
         }
-        self.tree.place(private, key)
+        self.tree.place(private, key, placement)
     }
 
     fn expect(&self, step: &Step<'_>) -> io::Result<()> {

@@ -23,7 +23,7 @@ pub(super) use self::names::ancestors;
 pub use self::names::check_name;
 pub(super) use self::staging::Origin;
 use super::access::Access;
-use super::disk::{Chmod, Disk, Patch};
+use super::disk::{Chmod, Disk, Patch, Placement};
 use super::sync_group::{Unsynced, sync_and_close};
 
 /// The largest value that a member can publish with the library. That is more than the API takes.
@@ -38,6 +38,8 @@ const FOLDER: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::C
 /// Opening a named pipe would wait for a writer.
 const FILE: OFlags = OFlags::NOFOLLOW.union(OFlags::NONBLOCK).union(OFlags::CLOEXEC);
 const NEW_FILE: OFlags = FILE.union(OFlags::WRONLY).union(OFlags::CREATE).union(OFlags::EXCL);
+/// How many seconds a burst of changes may put a file ahead of the clock.
+const LEAD_MAX_S: i64 = 10;
 const NOW: Timespec = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
 
 /// The thing at a key's path.
@@ -161,19 +163,30 @@ impl Tree {
     /// Gives a private file the present time, but at least a later whole second than the file that it will replace. Many
     /// programs take a file with the same size and second for unchanged: Python then runs the bytecode of the replaced file,
     /// and nginx sends the same `ETag`.
-    fn make_newer(&self, name: &str, replaced: Option<Stat>) -> io::Result<()> {
+    ///
+    /// A key that changes several times per second would run ever further ahead of the clock. So beyond [`LEAD_MAX_S`], a
+    /// change only adds a millisecond.
+    fn make_newer(
+        &self,
+        name: &str,
+        replaced: Option<Stat>,
+        placement: Placement,
+    ) -> io::Result<()> {
         let set_time = |last_modification| {
             let times = Timestamps { last_access: NOW, last_modification };
             utimensat(&self.private, name, &times, AtFlags::SYMLINK_NOFOLLOW)
         };
         // The file system's clock counts, and on NFS, that is the server's.
         set_time(NOW)?;
-        if let Some(replaced) = replaced
-            && statat(&self.private, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mtime <= replaced.st_mtime
-        {
-            set_time(Timespec { tv_sec: replaced.st_mtime.saturating_add(1), tv_nsec: 0 })?;
-        }
-        Ok(())
+        let now_s = statat(&self.private, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mtime;
+        let Some(replaced) = replaced.filter(|it| it.st_mtime >= now_s) else { return Ok(()) };
+        let (seconds, nanoseconds) = (replaced.st_mtime, replaced.st_mtime_nsec as i64 + 1_000_000);
+        let is_too_far = placement == Placement::Change && seconds - now_s >= LEAD_MAX_S;
+        Ok(set_time(if is_too_far && nanoseconds < 1_000_000_000 {
+            Timespec { tv_sec: seconds, tv_nsec: nanoseconds as _ }
+        } else {
+            Timespec { tv_sec: seconds.saturating_add(1), tv_nsec: 0 }
+        })?)
     }
 }
 
@@ -301,11 +314,11 @@ impl Disk for Tree {
         Ok(Access::duplicate(&original, &file)?.then(|| file.into()))
     }
 
-    fn place(&self, private: &str, key: &str) -> io::Result<()> {
+    fn place(&self, private: &str, key: &str, placement: Placement) -> io::Result<()> {
         let (folder, name) = self.parent(key, true)?;
         let replaced = statat(&folder, name, AtFlags::SYMLINK_NOFOLLOW).ok();
         // The agent may lack the right to change the time of another user's file.
-        _ = self.make_newer(private, replaced);
+        _ = self.make_newer(private, replaced, placement);
         Ok(renameat(&self.private, private, folder, name)?)
     }
 

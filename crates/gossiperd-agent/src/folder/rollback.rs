@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::{Folder, NEW, OLD, Undo};
+use crate::disk::Placement;
 use crate::sync_group::{SyncGroup, about};
 use crate::tree::Found;
 
@@ -43,7 +44,8 @@ impl Folder {
         for (number, undo) in self.state.meta.journal.iter().enumerate() {
             if self.needs_backup(number, undo)? {
                 let source = if copied.contains(&number) { COPY } else { OLD };
-                self.place(&format!("{source}{number}"), &undo.key).map_err(about(&undo.key))?;
+                self.place(&format!("{source}{number}"), &undo.key, Placement::Rollback)
+                    .map_err(about(&undo.key))?;
             }
         }
         Ok(())

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use gossiperd_api::rollout::change::hash;
 
 use crate::access::Access;
-use crate::disk::{Chmod, Disk, Patch};
+use crate::disk::{Chmod, Disk, Patch, Placement};
 use crate::sync_group::Unsynced;
 use crate::tree::{Found, Origin};
 
@@ -97,7 +97,7 @@ impl Disk for Memory {
         self.draft_private(copy, &bytes).map(Some)
     }
 
-    fn place(&self, private: &str, key: &str) -> io::Result<()> {
+    fn place(&self, private: &str, key: &str, _: Placement) -> io::Result<()> {
         let bytes = self.contents().private.remove(private).ok_or(io::ErrorKind::NotFound)?;
         self.contents().files.insert(key.into(), String::from_utf8(bytes).unwrap());
         Ok(())

@@ -42,17 +42,27 @@ fn a_link_that_a_rejected_file_has_replaced_comes_back() {
 }
 
 #[test]
-fn each_file_has_a_later_second_than_the_file_that_it_replaces() {
+fn a_change_gets_a_later_second_than_the_file_that_it_replaces() {
+    let mut it = Machine::new();
+    it.apply(&["a=0"]);
+    for value in 1..5 {
+        let before = metadata(&it, "a").mtime();
+        it.apply(&[&format!("a={value}")]);
+        assert!(metadata(&it, "a").mtime() > before);
+    }
+}
+
+#[test]
+fn far_ahead_of_the_clock_only_a_rollback_adds_a_second() {
     let mut it = Machine::new();
     it.apply(&["a=1"]);
-    // With this time, the test doesn't depend on how many changes fit into a second.
-    let ahead = SystemTime::now() + Duration::from_hours(1);
-    File::open(it.path("a")).unwrap().set_modified(ahead).unwrap();
-    let first = metadata(&it, "a").mtime();
-    assert_eq!(it.apply(&["a=bad"]), ["a"]);
-    assert_eq!(metadata(&it, "a").mtime(), first + 2, "the rejected file had the second between");
+    let ahead = metadata(&it, "a").mtime() + 3_600;
+    let time = SystemTime::UNIX_EPOCH + Duration::from_secs(ahead as u64);
+    File::open(it.path("a")).unwrap().set_modified(time).unwrap();
     it.apply(&["a=2"]);
-    assert_eq!(metadata(&it, "a").mtime(), first + 3);
+    assert_eq!(metadata(&it, "a").modified().unwrap(), time + Duration::from_millis(1));
+    assert_eq!(it.apply(&["a=bad"]), ["a"]);
+    assert_eq!(metadata(&it, "a").mtime(), ahead + 1);
 }
 
 #[test]
