@@ -25,20 +25,22 @@ const NUMBERS_PER_MS: u64 = 1_000 << 12;
 /// The note that says that the node connects to only some members.
 pub(crate) const SPARSE: &str = "sparse";
 
-/// The note that says that the node isn't [proven](super::Status::is_proven) yet. Its number is `NEW`, `SEEDED`, or `SERVING`.
+/// The note that says that the node isn't [proven](super::Status::is_proven) yet. Its number is one of the following.
 pub const JOINING: &str = "joining";
 /// The node [is new](super::Status::is_new).
-const NEW: u64 = 1;
+pub(crate) const NEW: u64 = 1;
 /// The node has stopped making reads wait.
 pub(crate) const SERVING: u64 = 2;
 /// The node is new, and has been given a seed. Only a backup tells this from `NEW`.
 pub(crate) const SEEDED: u64 = 3;
+/// Like [`SERVING`], for a node that expects no other node any more.
+pub(crate) const SERVING_ALONE: u64 = 4;
 /// The note that says that all other members have left or were forgotten.
 pub(crate) const LAST_MEMBER: &str = "last member";
 
 /// Whether this value of the note [`JOINING`] says that the node has expected a cluster, and has never had its data.
 pub fn lacks_expected_data(joining: &[u8]) -> bool {
-    !joining.is_empty() && joining != NEW.to_le_bytes()
+    [SEEDED, SERVING].iter().any(|number| joining == number.to_le_bytes())
 }
 
 /// The state of the log at startup.
@@ -122,7 +124,7 @@ impl Past {
             identity,
             clock,
             is_sparse,
-            is_new: joining.is_some_and(|it| it != SERVING),
+            is_new: joining.is_some_and(|it| !matches!(it, SERVING | SERVING_ALONE)),
             is_proven: joining.is_none(),
             is_last_member: writer.note(LAST_MEMBER).is_some(),
             held,

@@ -14,7 +14,7 @@ use crate::format::values::Roll;
 use crate::model::bugs::Bug;
 use crate::node::ask::CONNECTS_IN;
 use crate::node::context::Context;
-use crate::node::past::{JOINING, LAST_MEMBER, Past, SEEDED, SERVING};
+use crate::node::past::{JOINING, LAST_MEMBER, NEW, Past, SEEDED, SERVING, SERVING_ALONE};
 
 /// A node ticks once a second. If it hasn't run for this long, it was frozen and may have missed changes.
 pub(in crate::node) const STALL: Duration = Duration::from_secs(3);
@@ -192,11 +192,12 @@ impl Standing {
     }
 
     pub(super) fn set_seeds(&mut self, cx: &mut Context, seeds: Vec<Seed>) {
+        let had_seeds = self.founding.joins() > 0;
         self.founding.set_seeds(seeds);
         if self.founding.joins() > 0 {
             self.enter(cx, phase::after_seed(self.phase));
-            if self.phase.reads() == Reads::Wait {
-                cx.batch.notes.push((JOINING, Bytes::copy_from_slice(&SEEDED.to_le_bytes())));
+            if !had_seeds && !self.is_proven() {
+                self.note_phase(cx);
             }
         }
     }
@@ -268,12 +269,21 @@ impl Standing {
 
     /// Changes the phase, and notes for the next start how far the node has come.
     fn enter(&mut self, cx: &mut Context, next: Phase) {
-        let previous = mem::replace(&mut self.phase, next);
-        if next == Phase::Proven && previous != Phase::Proven {
-            cx.batch.notes.push((JOINING, Bytes::new()));
-        } else if next.reads() != previous.reads() {
-            cx.batch.notes.push((JOINING, Bytes::copy_from_slice(&SERVING.to_le_bytes())));
+        if mem::replace(&mut self.phase, next) != next {
+            self.note_phase(cx);
         }
+    }
+
+    fn note_phase(&self, cx: &mut Context) {
+        let number = match self.phase {
+            Phase::Joining(Reads::Wait) => Some(SEEDED),
+            Phase::Joining(Reads::Served) => Some(SERVING),
+            Phase::Founder(Reads::Wait) => Some(NEW),
+            Phase::Founder(Reads::Served) => Some(SERVING_ALONE),
+            Phase::Proven => None,
+        };
+        let note = number.map_or_default(|number| Bytes::copy_from_slice(&number.to_le_bytes()));
+        cx.batch.notes.push((JOINING, note));
     }
 
     fn count_heads(&self, cx: &Context, comparison: Comparison) -> Headcount {

@@ -43,6 +43,20 @@ fn a_backup_fails_until_the_node_has_had_the_data() {
 }
 
 #[test]
+fn a_node_that_has_given_up_its_seed_can_be_backed_up() {
+    let (cluster, (_socket, silent)) = (Cluster::new(), silent_seed());
+    let mut node = cluster.node("a", &["--join", &silent]);
+    node.api.expect(200, &format!("PUT {FLAG}"), "off");
+    assert_no_backup(&cluster, &node);
+    node.stop();
+
+    let node = cluster.node("a", &[]);
+    wait_until("the node has stored that it expects no other node", || {
+        back_up(&cluster, &node, "alone").status.success()
+    });
+}
+
+#[test]
 fn a_node_without_seeds_and_one_that_has_been_current_know_that_a_key_is_absent() {
     let (cluster, (_socket, silent)) = (Cluster::new(), silent_seed());
     let assert_serves = |node: &Node| {
