@@ -77,7 +77,10 @@ fn host(
             match output {
                 // If a slow peer's queue is full, the packet is dropped. The node repairs that like any loss.
                 Output::Send { to, id, dialect, message } => {
-                    _ = peers[to.0 as usize].try_send((me, id, dialect, message));
+                    // A node also answers a sender that isn't a member.
+                    if let Some(peer) = peers.get(to.0 as usize) {
+                        _ = peer.try_send((me, id, dialect, message));
+                    }
                 }
                 Output::Deliver { place } => {
                     let text = String::from_utf8_lossy(node.payload(place).unwrap_or_default());
