@@ -260,7 +260,11 @@ impl Node {
             summary: self.summary(),
             learned_at: self.learned_at,
             digests_from,
-            probes_from: if self.config.only_frames { Instant::START } else { digests_from },
+            probes_from: match self.config.only_frames {
+                true => Instant::START,
+                // Timed traffic to another program starts after one interval at the earliest.
+                false => digests_from.max(self.started_at + self.config.gossip_interval),
+            },
             jitter: self.config.ack_timeout / 512 * share,
         }
     }
