@@ -42,7 +42,7 @@ async function transmit({ method, path, value: { payload, payload_base64, lifeti
  * that write, the node stores it only once. The page never repeats it by itself: a forgotten tab would write hours later.
  */
 export class Writer {
-  /** The writes that have no answer, by their content. @type {Map<string, Write>} */
+  /** The writes that have no answer, by their content while they can be repeated. @type {Map<string, Write>} */
   #unanswered = new Map();
 
   /**
@@ -68,6 +68,12 @@ export class Writer {
    */
   async send(method, path, value, condition = {}) {
     const content = JSON.stringify([method, path, condition, VALUE_FIELDS.map((field) => value?.[field])]);
+    // Only a key's latest write can be repeated. An earlier one would get its old answer, and store nothing.
+    for (const [name, earlier] of [...this.#unanswered]) {
+      if (method === "POST" || name === content || JSON.stringify(earlier.path) !== JSON.stringify(path)) continue;
+      this.#unanswered.delete(name);
+      this.#unanswered.set(earlier.request, earlier);
+    }
     const write = this.#unanswered.get(content) ?? { method, path, value, request: crypto.getRandomValues(new Uint8Array(16)).toHex() };
     this.#unanswered.set(content, write);
     try {

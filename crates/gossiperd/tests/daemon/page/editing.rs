@@ -78,6 +78,29 @@ fn a_correction_during_a_pending_save_stays_in_the_editor() {
 }
 
 #[test]
+fn a_return_to_an_earlier_text_is_a_new_write() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    set(&node, "old");
+    let Some(mut page) = open(&cluster, &node) else { return };
+    page.eval(NETWORK);
+    // These are the writes of a token that can't read the topic, so they have no condition.
+    page.eval(
+        "(async () => {
+            const writer = new Writer();
+            const save = (payload) => writer.change('t', 'site', null, { payload });
+            fault = 'loses reads and answers';
+            for (const payload of ['off', 'on']) await save(payload).catch(() => {});
+            fault = null;
+            await save('off');
+            document.body.dataset.state = 'saved';
+        })(); 0",
+    );
+    page.wait_for("body[data-state=saved]", "");
+    assert_eq!(node.api.call("GET /v1/topics/t/keys/site", "").unwrap().1, "off");
+}
+
+#[test]
 fn the_page_recognizes_its_own_write_after_a_lost_answer() {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
