@@ -473,7 +473,13 @@ impl Link {
         now: Instant,
         around: &Surroundings,
     ) -> Option<ValueIx> {
-        if self.is_plain_overdue(now, around) { self.plain.give_up() } else { None }
+        if !self.is_plain_overdue(now, around) {
+            return None;
+        }
+        if around.given_timeout.is_some() {
+            self.plain.remember_oldest();
+        }
+        self.plain.give_up()
     }
 
     /// The neighbor doesn't understand frames, so their values must go out in plain messages.

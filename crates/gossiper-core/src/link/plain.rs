@@ -2,7 +2,7 @@
 //! Each carries one value and has an acknowledgement of its own. So each has its own time-out, and the
 //! values of a frame get one here when its receiver [falls silent](super::Link::on_silence).
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use crate::store::ValueIx;
@@ -20,6 +20,8 @@ struct Sent {
 #[derive(Debug, Default)]
 pub(crate) struct Plain {
     sent: VecDeque<Sent>,
+    /// On a given tree, the latest messages that have timed out, so that a late acknowledgement still counts.
+    overdue: BTreeMap<MessageId, ValueIx>,
 }
 
 impl Plain {
@@ -59,6 +61,22 @@ impl Plain {
     /// When the oldest message was sent.
     pub(crate) fn oldest(&self) -> Option<Instant> {
         self.sent.front().map(|sent| sent.at)
+    }
+
+    /// The oldest message is about to be given up. Its acknowledgement may still come.
+    pub(super) fn remember_oldest(&mut self) {
+        self.overdue.extend(self.sent.front().and_then(|sent| Some((sent.id?, sent.value))));
+        if self.overdue.len() > super::OWED_MAX {
+            self.overdue.pop_first();
+        }
+    }
+
+    /// Returns the value if this acknowledges a message that has timed out. A repeat of that value no longer waits either.
+    /// Otherwise, a round trip that exceeds the time-out would repeat the value forever.
+    pub(crate) fn on_late_ack(&mut self, of: MessageId) -> Option<ValueIx> {
+        let value = self.overdue.remove(&of)?;
+        self.sent.retain(|sent| sent.value != value);
+        Some(value)
     }
 
     /// Stops waiting for the oldest acknowledgement.

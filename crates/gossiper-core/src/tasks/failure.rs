@@ -67,6 +67,11 @@ impl Node {
     pub(crate) fn on_plain_answer(&mut self, from: NodeId, of: MessageId, is_sync: bool) {
         self.unshared.on_answer(of);
         let acked = self.links.get_mut(&from).and_then(|link| link.plain.on_ack(of));
+        if let Some(link) = self.links.get_mut(&from)
+            && let Some(value) = link.plain.on_late_ack(of)
+        {
+            link.on_holder(value);
+        }
         self.end_suspicion(from, is_sync);
         if let Some((sent, value)) = acked {
             self.usual_rtt = Some(Rtt::with(self.usual_rtt, self.now - sent));

@@ -418,6 +418,27 @@ fn another_program_gets_a_lost_direct_delivery_again_whatever_it_answers() {
 }
 
 #[test]
+fn late_acknowledgements_end_the_repeats_of_direct_deliveries() {
+    let mut root = Bench::new(0, 3, config(Strategy::Tree));
+    root.give_links(&[(0, 1), (1, 2)]);
+    (0..3).for_each(|value| drop(root.broadcast(&value.to_string())));
+    let (mut outputs, mut pushes) = (Vec::new(), 0);
+    for _ in 0..10 {
+        // Node 2 is another program, and its acknowledgements take longer than the time-out.
+        outputs.extend(root.run_for(2 * SECOND));
+        for output in std::mem::take(&mut outputs) {
+            if let Output::Send { to: NodeId(2), id, message: Message::Broadcast { .. }, .. } =
+                output
+            {
+                pushes += 1;
+                outputs.extend(root.receive_plainly(2, 1, Message::Ack { of: id }));
+            }
+        }
+    }
+    assert_eq!(pushes, 3 + 2, "only the values whose acknowledgements came second are repeated");
+}
+
+#[test]
 fn a_direct_delivery_stops_only_the_bypass_toward_its_sender() {
     let direct = |links: &[(u64, u64)]| {
         let mut orphan = Bench::new(2, 5, config(Strategy::Tree));
