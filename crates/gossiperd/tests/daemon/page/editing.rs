@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{KEY, open, save, set, value};
 use crate::browser::Browser;
 use crate::commands::scripts::signal_process;
-use crate::support::{Cluster, Node, wait_until};
+use crate::support::{Cluster, Node, TOKEN, wait_until};
 
 const EDIT: &str = "#values [aria-label='Edit: site']";
 
@@ -80,24 +80,27 @@ fn a_correction_during_a_pending_save_stays_in_the_editor() {
 #[test]
 fn a_return_to_an_earlier_text_is_a_new_write() {
     let cluster = Cluster::new();
-    let node = cluster.node("a", &[]);
-    set(&node, "old");
-    let Some(mut page) = open(&cluster, &node) else { return };
+    // The writes of a token that can't read the topic have no condition.
+    cluster.write("token", &format!("token {TOKEN}\nadmin >\n\ntoken writer\nwrite t"));
+    let node = cluster.node("a", &["--token-file", &cluster.path("token")]);
+    let Some(mut page) = Browser::open(&cluster, &format!("{}/?topic=t", node.api.url())) else {
+        return;
+    };
+    page.submit("#token", "writer");
+    page.press("#add-key");
+    page.fill("#key", "site");
     page.eval(NETWORK);
-    // These are the writes of a token that can't read the topic, so they have no condition.
-    page.eval(
-        "(async () => {
-            const writer = new Writer();
-            const save = (payload) => writer.change('t', 'site', null, { payload });
-            fault = 'loses reads and answers';
-            for (const payload of ['off', 'on']) await save(payload).catch(() => {});
-            fault = null;
-            await save('off');
-            document.body.dataset.state = 'saved';
-        })(); 0",
-    );
-    page.wait_for("body[data-state=saved]", "");
-    assert_eq!(node.api.call("GET /v1/topics/t/keys/site", "").unwrap().1, "off");
+    page.eval("fault = 'loses reads and answers'");
+    for text in ["off", "on"] {
+        page.fill("#payload", text);
+        page.press("#send");
+        wait_until("the node has the write", || value(&node) == text);
+        page.wait_for("#editor-note", "The write may have taken effect");
+    }
+    page.eval("fault = null");
+    page.fill("#payload", "off");
+    save(&mut page);
+    assert_eq!(value(&node), "off");
 }
 
 #[test]
