@@ -99,10 +99,12 @@ fn explain(it: &Moment<'_>, value: usize, nodes: &[usize]) -> Finding {
     {
         odd("It is on its way.").about(one)
     } else if let Some(one) = there().next().filter(is_lost) {
-        let (from, age) = (it.name(one.from), it.since(one.end));
+        let (from, to, age) = (it.name(one.from), it.name(one.to), it.since(one.end));
         let last = if it.history.has_gaps { "last recorded" } else { "last" };
-        odd(&format!("The {last} message that carried it there, from {from}, was lost {age} ago."))
-            .about(one)
+        odd(&format!(
+            "The {last} message that carried it to {to}, from {from}, was lost {age} ago."
+        ))
+        .about(one)
     } else if it.history.has_gaps {
         odd("The recording lacks some messages, so it can’t show why.")
     } else if there().next().is_some() {

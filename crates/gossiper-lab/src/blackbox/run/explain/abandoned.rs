@@ -243,7 +243,7 @@ pub(super) fn keeps_a_window(teller: &mut Teller<'_>, _: Gap, alike: &[Gap]) -> 
         return false;
     }
     teller.fact(format!(
-        "No lost value was tried again once its sender had sent {} on that link.",
+        "No value that got stuck like this was tried again after its sender had sent {}.",
         counted(window + 1, "newer value")
     ));
     true
