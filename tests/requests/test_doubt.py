@@ -39,7 +39,7 @@ FAILURES = [
     ("loses", "node 400", OPERATIONS),
     ("loses", "node 404", OPERATIONS),
     ("loses", "node 412", OPERATIONS),
-    ("node 507", "node 507", ["batch"]),
+    ("node 507", "node 507", []),
     ("page 429", "page 429", []),
     ("node 400", "node 400", []),
 ]

@@ -19,7 +19,6 @@ const PARTLY_STORED = /has failed after [1-9]\d* of /;
  * How far an attempt has come.
  * @typedef {object} Exchange
  * @property {boolean} isWrite The client has begun to send a write.
- * @property {boolean} isBatch
  * @property {Reply} [response]
  * @property {boolean} isPage The response wasn't a node's.
  */
@@ -70,9 +69,9 @@ export function isSuccess(status) {
  * @param {string} url @param {GossiperError} error @param {Exchange} exchange
  * @param {boolean} isCutShort The node has answered probes until the attempt's time was up.
  */
-export function missOf(url, error, { isWrite, isBatch, response, isPage }, isCutShort) {
+export function missOf(url, error, { isWrite, response, isPage }, isCutShort) {
   const miss = new Miss(url, causeOf(error, isPage), error);
-  miss.mayHaveApplied = isWrite && mayHaveApplied(error, response, isBatch);
+  miss.mayHaveApplied = isWrite && mayHaveApplied(error, response);
   miss.needsMoreTime = isWrite && isCutShort && !response;
   return miss;
 }
@@ -85,13 +84,13 @@ function causeOf(error, isPage) {
 
 /**
  * Whether a node may have carried out a request that has failed with this error.
- * @param {unknown} error @param {Reply | undefined} response @param {boolean} isBatch
+ * @param {unknown} error @param {Reply | undefined} response
  */
-function mayHaveApplied(error, response, isBatch) {
+function mayHaveApplied(error, response) {
   if (!response) return !isUntrusted(error) && !isUnconnected(error);
   if (error instanceof RefusedError && PARTLY_STORED.test(error.reason)) return true;
   const { status } = response;
-  return isSuccess(status) || (status >= 500 && (isBatch || status !== INSUFFICIENT_STORAGE));
+  return isSuccess(status) || (status >= 500 && status !== INSUFFICIENT_STORAGE);
 }
 
 /** Whether no connection was made. Browsers don't tell. @param {any} error @returns {boolean} */

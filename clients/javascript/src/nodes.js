@@ -61,8 +61,6 @@ const MEMBERS = { path: "/v1/members", field: "members" };
  *   probes meanwhile.
  * @property {boolean} [isIdempotent] The write has no idempotency key, but a second copy would
  *   change nothing.
- * @property {boolean} [isBatch] It publishes several messages, so a 507 leaves in doubt whether the
- *   node has stored some of them.
  */
 
 export class Nodes {
@@ -403,7 +401,7 @@ export class Nodes {
     // A proxy that compresses a stream can hold events back. Browsers drop this header.
     const encoding = expects === EVENTS ? { "accept-encoding": "identity" } : undefined;
     /** @type {Exchange} */
-    const seen = { isWrite: false, isBatch: request.isBatch ?? false, isPage: false };
+    const seen = { isWrite: false, isPage: false };
     const exchange = async (/** @type {Work} */ work) => {
       seen.isWrite = method !== "GET";
       const call = this.#call(url, {

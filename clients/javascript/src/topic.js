@@ -70,7 +70,7 @@ export class Topic {
     // The node strips one CRLF, so a CR at the end of a payload survives.
     const end = encode("\r\n");
     const body = concat(lines.flatMap((line) => [line, end]));
-    const request = { path: `${this.#path}/batch`, field: "ids", isBatch: lines.length > 1 };
+    const request = { path: `${this.#path}/batch`, field: "ids" };
     return this.#publish(request, body, options);
   }
 

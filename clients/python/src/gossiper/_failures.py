@@ -70,7 +70,6 @@ def miss_of(
     response: Response | None,
     *,
     is_write: bool,
-    is_batch: bool,
     fits: bool,
     is_cut_short: bool,
 ) -> Miss:
@@ -85,12 +84,12 @@ def miss_of(
         url,
         cause,
         error,
-        may_have_applied=is_write and _may_have_applied(error, response, is_batch),
+        may_have_applied=is_write and _may_have_applied(error, response),
         needs_more_time=is_cut_short and response is None,
     )
 
 
-def _may_have_applied(error: GossiperError, response: Response | None, is_batch: bool) -> bool:
+def _may_have_applied(error: GossiperError, response: Response | None) -> bool:
     """Whether a node may have carried out a request that has failed with this error."""
     if response is None:
         # The error of a closed client has no cause.
@@ -98,4 +97,4 @@ def _may_have_applied(error: GossiperError, response: Response | None, is_batch:
     if isinstance(error, RefusedError) and PARTLY_STORED.search(error.reason):
         return True
     status = response.status_code
-    return response.is_success or (status >= 500 and (is_batch or status != INSUFFICIENT_STORAGE))
+    return response.is_success or (status >= 500 and status != INSUFFICIENT_STORAGE)

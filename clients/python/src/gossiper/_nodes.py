@@ -67,8 +67,6 @@ class Request:
     """How long the node may work on the request, provided that it answers probes meanwhile."""
     is_idempotent: bool = False
     """The write has no idempotency key, but a second copy would change nothing."""
-    is_batch: bool = False
-    """It has several messages. Nodes up to 0.11.0 don't say if they store some before a 507."""
 
     @property
     def may_repeat(self) -> bool:
@@ -351,7 +349,6 @@ class Nodes:
                 error,
                 response,
                 is_write=is_write,
-                is_batch=request.is_batch,
                 fits=fits,
                 is_cut_short=vigil.needs_more_time,
             )

@@ -94,7 +94,6 @@ class Topic:
         # The node strips one CRLF, so a CR at the end of a payload survives.
         body = b"".join(line + b"\r\n" for line in lines)
         request = self._write("POST", "batch", body, reach, zones, reach_timeout)
-        request.is_batch = len(lines) > 1
         return await self._send(BatchReceipt, request, idempotency_key)
 
     async def set(
