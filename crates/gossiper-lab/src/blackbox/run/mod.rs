@@ -322,6 +322,7 @@ impl Run {
             self.probes.next_due(),
             self.circling.next_due(),
             self.next_drive(),
+            self.next_release(),
             self.next_phase(),
         ];
         next.into_iter().flatten().min().filter(|_| self.phase != Phase::Over)
@@ -424,6 +425,7 @@ impl Run {
         if self.next_drive().is_some_and(|at| at <= self.now) {
             self.drive();
         }
+        self.release_peers();
         self.move_messages();
         while let Some(request) = self.clients.expire(self.now) {
             self.on_expired(request);
@@ -442,10 +444,7 @@ impl Run {
         // A probe doesn't pass through the network, where it would occupy the node's input thread.
         let id = self.wire.number();
         let line = self.line(id, Address::Client(prober), node, &request);
-        match self.backlogs.get_mut(&node) {
-            Some(backlog) => backlog.push(line),
-            None => self.orders.push(Order::Write { node, due: None, line }),
-        }
+        self.write_or_hold(node, Address::Client(prober), None, line);
     }
 
     fn note(&mut self, node: usize, what: What) {

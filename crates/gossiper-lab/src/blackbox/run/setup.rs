@@ -5,6 +5,9 @@
 //! whole run waits for that. After a restart, the run goes on, and the node's input waits instead.
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use gossiper_core::Instant;
 
 use super::clients::{Asked, Request};
 use super::{Address, Cut, Order, Phase, Run};
@@ -13,8 +16,18 @@ use crate::load::Workload;
 use crate::text;
 use crate::verdict::What;
 
+/// A node may want to hear from a peer before it answers `init`, as it can at the start. So the messages of peers wait only
+/// this long for a restarted node.
+const PEERS_WAIT: Duration = Duration::from_secs(1);
+
 /// The lines that wait for a restarted node to finish its set-up.
-pub(super) type Backlog = Vec<Arc<[u8]>>;
+#[derive(Debug)]
+pub(super) struct Backlog {
+    /// Each line says whether a peer has sent it.
+    lines: Vec<(bool, Arc<[u8]>)>,
+    /// `None` once the messages of peers no longer wait.
+    peers_wait_until: Option<Instant>,
+}
 
 impl Run {
     /// Starts all nodes and gives each its name.
@@ -31,7 +44,41 @@ impl Run {
         self.orders.push(Order::Start(node));
         let client = self.clients.add();
         self.ask_to_init(client, node);
-        self.backlogs.insert(node, Backlog::new());
+        self.backlogs.insert(
+            node,
+            Backlog { lines: Vec::new(), peers_wait_until: Some(self.now + PEERS_WAIT) },
+        );
+    }
+
+    /// Gives a node a line that isn't part of its set-up, unless the line has to wait.
+    pub(super) fn write_or_hold(
+        &mut self,
+        node: usize,
+        from: Address,
+        due: Option<Instant>,
+        line: Arc<[u8]>,
+    ) {
+        let is_from_peer = matches!(from, Address::Node(_));
+        match self.backlogs.get_mut(&node) {
+            Some(backlog) if !is_from_peer || backlog.peers_wait_until.is_some() => {
+                backlog.lines.push((is_from_peer, line));
+            }
+            _ => self.orders.push(Order::Write { node, due, line }),
+        }
+    }
+
+    pub(super) fn next_release(&self) -> Option<Instant> {
+        self.backlogs.values().filter_map(|backlog| backlog.peers_wait_until).min()
+    }
+
+    /// Passes on the messages of peers that have waited long enough.
+    pub(super) fn release_peers(&mut self) {
+        for (&node, backlog) in &mut self.backlogs {
+            if backlog.peers_wait_until.take_if(|until| *until <= self.now).is_some() {
+                let lines = backlog.lines.extract_if(.., |(is_from_peer, _)| *is_from_peer);
+                self.orders.extend(lines.map(|(_, line)| Order::Write { node, due: None, line }));
+            }
+        }
     }
 
     /// Continues the set-up of a restarted node, which has answered this request.
@@ -43,8 +90,8 @@ impl Run {
             // In the network, the request could time out behind a peer's slow message.
             return self.send_at_once(client, node, request);
         }
-        let backlog = self.backlogs.remove(&node).into_iter().flatten();
-        self.orders.extend(backlog.map(|line| Order::Write { node, due: None, line }));
+        let backlog = self.backlogs.remove(&node).into_iter().flat_map(|backlog| backlog.lines);
+        self.orders.extend(backlog.map(|(_, line)| Order::Write { node, due: None, line }));
     }
 
     fn ask_to_init(&mut self, client: usize, node: usize) {

@@ -194,9 +194,10 @@ impl Run {
             // A node may ask its peers for their values before it answers `init`.
             Address::Node(_) => message.reading.is_reply,
         };
-        match self.backlogs.get_mut(&node).filter(|_| !is_part_of_set_up) {
-            Some(backlog) => backlog.push(line),
-            None => self.orders.push(Order::Write { node, due: Some(at), line }),
+        if is_part_of_set_up {
+            self.orders.push(Order::Write { node, due: Some(at), line });
+        } else {
+            self.write_or_hold(node, *from, Some(at), line);
         }
         match from {
             Address::Node(peer) => {

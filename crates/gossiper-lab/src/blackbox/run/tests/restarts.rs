@@ -46,9 +46,9 @@ fn a_restarted_node_gets_topology_after_init_ok_and_work_after_topology_ok() {
     let mut cluster =
         Cluster::new(RunConfig { faults: plan(2, KILL), ..config(2) }, slow_to_restart);
     given_until(&mut cluster, ms(1999));
-    assert_eq!(kinds(&given_until(&mut cluster, ms(3000))), ["init"]);
+    assert_eq!(kinds(&given_until(&mut cluster, ms(2500))), ["init"]);
     answer(&mut cluster);
-    assert_eq!(kinds(&given_until(&mut cluster, ms(4000))), ["topology"]);
+    assert_eq!(kinds(&given_until(&mut cluster, ms(2999))), ["topology"]);
     answer(&mut cluster);
     let now = cluster.run.now;
     let backlog = given_until(&mut cluster, now);
@@ -59,6 +59,15 @@ fn a_restarted_node_gets_topology_after_init_ok_and_work_after_topology_ok() {
     assert_eq!(results.figures.ops.invoked, results.figures.ops.ok + 1, "only the kill fails one");
     let mut later = files.values.iter().filter(|line| line.arrived_ms >= 2000.0);
     assert!(later.all(|line| line.propagation_ms.is_some()), "no waiting message is lost");
+}
+
+#[test]
+fn a_restarted_node_may_wait_for_a_peer_before_it_answers_init() {
+    let mut cluster =
+        Cluster::new(RunConfig { faults: plan(2, KILL), ..config(2) }, slow_to_restart);
+    given_until(&mut cluster, ms(2999));
+    let given = given_until(&mut cluster, ms(4000));
+    assert!(!given.is_empty() && given.iter().all(|it| it["src"] == "n0"), "{given:?}");
 }
 
 #[test]
