@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
+use gossiperd_api::private_keys::hide_private_keys;
 use gossiperd_client::note;
 use humantime::format_duration;
 
@@ -172,7 +173,8 @@ impl Output {
 
     fn so_far(&self) -> String {
         let tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
-        String::from_utf8_lossy(&tail).trim().into()
+        // The output goes into the report, and from there into the logs of pipelines.
+        String::from_utf8_lossy(&hide_private_keys(&tail)).trim().into()
     }
 }
 
@@ -200,6 +202,15 @@ fn start(command: &str) -> io::Result<(Group, Output)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_error_of_a_hook_hides_a_private_key() {
+        let check = "printf '%s\\n' '-----BEGIN PRIVATE KEY-----' secret '-----END PRIVATE KEY-----' bad; false";
+        let timeout = Duration::from_secs(120);
+        let mut hooks = Hooks { check: Some(check.into()), timeout, ..Hooks::default() };
+        let error = hooks.run(Hook::Check).unwrap_err();
+        assert!(!error.contains("secret") && error.ends_with("]\nbad"), "{error}");
+    }
 
     #[test]
     fn a_survivor_counts_until_its_whole_group_has_ended_or_a_minute_has_passed() {
