@@ -137,7 +137,10 @@ impl Waiter {
         self.warn_of_mistakes(&reports);
         let mut progress = Progress::new(changes, reports, self.is_override);
         let mut lines = Lines::new(self.opened, patience);
-        self.follow(&mut progress, &mut lines, deadline).await?;
+        let followed = self.follow(&mut progress, &mut lines, deadline).await;
+        followed.inspect_err(|_| {
+            note("the wait has failed, but the change is stored, and can still spread")
+        })?;
 
         // The stream may be a moment behind the node.
         let reports = agents::reports(&self.node, &self.topic).await.unwrap_or_default();
