@@ -228,6 +228,8 @@ $("discard").onclick = () => {
   fillEditor(current);
   transition("yielded", { key, base: current });
   $("payload").focus();
+  // The key may have changed again during the conflict. If this read fails, the condition of a save finds that change.
+  refreshEditor().catch(() => {});
 };
 $("cancel").onclick = cancelEdit;
 $("editor").oncancel = (event) => {

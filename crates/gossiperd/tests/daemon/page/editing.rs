@@ -78,6 +78,22 @@ fn a_correction_during_a_pending_save_stays_in_the_editor() {
 }
 
 #[test]
+fn a_change_during_a_conflict_shows_once_the_operator_has_yielded() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    set(&node, "old");
+    let Some(mut page) = open(&cluster, &node) else { return };
+    page.press(EDIT);
+    page.fill("#payload", "mine");
+    set(&node, "first");
+    page.wait_for("#theirs", "first");
+    set(&node, "second");
+    page.wait_for("#values", "site = second");
+    page.press("#discard");
+    page.wait_for("#theirs", "second");
+}
+
+#[test]
 fn a_return_to_an_earlier_text_is_a_new_write() {
     let cluster = Cluster::new();
     // The writes of a token that can't read the topic have no condition.
