@@ -57,7 +57,7 @@ impl From<&str> for Reason {
 #[cfg(test)]
 impl PartialEq<&str> for Reason {
     fn eq(&self, text: &&str) -> bool {
-        self.to_string() == *text
+        self.quote.is_none() && self.text == *text
     }
 }
 
