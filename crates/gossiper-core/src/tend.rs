@@ -23,10 +23,11 @@ const FIRST_DIGEST: Duration = Duration::from_secs(1);
 impl Node {
     /// A peer has answered a plain message, so it may no longer be a suspect.
     pub(crate) fn end_suspicion(&mut self, from: NodeId, is_sync: bool) {
-        // On a given tree, pushes announce no frames at first. So the probes go on until an answer shows whether the suspect
-        // can get a digest.
-        let ends_probes = is_sync || self.speaks_frames(from) || !self.overlay.is_given();
+        // On a given tree, pushes announce no frames at first. So a neighbor's probes go on until an answer shows whether it
+        // can get a digest. The receiver of direct deliveries needs none.
         let is_direct = self.overlay.is_direct(from);
+        let ends_probes =
+            is_sync || is_direct || self.speaks_frames(from) || !self.overlay.is_given();
         let Some(link) = self.links.get_mut(&from) else { return };
         if !ends_probes {
             link.repeat_missed();

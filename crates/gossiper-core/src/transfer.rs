@@ -22,7 +22,10 @@ impl Node {
         // rest forever.
         let lacking = self.streams.lacking_in(theirs, self.rng.next_u64());
         let counts = |it: &Lacking| theirs.is_empty() || (it.id.origin, it.id.incarnation) != own;
-        let mut lacking = lacking.filter(counts).peekable();
+        // On a given tree, each node may have named a value itself. One of those names is enough to deliver it.
+        let (is_given, mut seen) = (self.overlay.is_given(), BTreeSet::new());
+        let is_first = |it: &Lacking| !is_given || it.value.is_none_or(|value| seen.insert(value));
+        let mut lacking = lacking.filter(counts).filter(is_first).peekable();
         let lacks_any = lacking.peek().is_some();
         let frame = self.next_part(own.0, &mut lacking, FRAME_BYTES_MAX, |_, _| true);
         drop(lacking);

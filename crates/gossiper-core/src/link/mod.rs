@@ -488,10 +488,10 @@ impl Link {
         self.out.count();
     }
 
-    /// Probes a suspect at once, because the host can reach it again.
-    pub(crate) fn probe(&mut self, now: Instant) {
+    /// Sets the time of a suspect's next probe.
+    pub(crate) fn probe(&mut self, at: Instant) {
         if let Some(suspect) = &mut self.health.suspect {
-            suspect.next_probe = now;
+            suspect.next_probe = at;
         }
     }
 

@@ -84,8 +84,14 @@ impl Node {
     pub(crate) fn on_timeout(&mut self, silent: NodeId, around: &Surroundings) {
         let (now, rates) = (self.now, Rates::of(&self.config));
         let is_neighbor = !self.overlay.is_direct(silent);
-        if self.link(silent).on_silence(now, &rates, is_neighbor) && is_neighbor {
-            self.schedule.on_tree_failure(now);
+        let round_trip = self.usual_rtt.map_or(rates.timeout, Rtt::timeout);
+        if self.link(silent).on_silence(now, &rates, is_neighbor) {
+            if is_neighbor {
+                self.schedule.on_tree_failure(now);
+            } else if round_trip >= rates.timeout {
+                // On a slow network, all direct deliveries time out. Their late acknowledgements save the probes.
+                self.link(silent).probe(now + round_trip);
+            }
         }
         while self.has_budget()
             && let Some(value) = self.link(silent).take_overdue_plain(now, around)

@@ -360,6 +360,26 @@ fn nodes_that_know_the_same_values_by_different_names_do_not_send_them_again() {
 }
 
 #[test]
+fn a_healthy_tree_does_not_flood_if_round_trips_exceed_the_time_out() {
+    const NODES: usize = 50;
+    const VALUES: usize = 20;
+    for (strategy, children, delay_ms, copies_max) in [
+        (Strategy::Tree, 4, 300..=300, 10),
+        (Strategy::Hybrid, 4, 300..=300, 30),
+        (Strategy::Hybrid, 4, 100..=400, 30),
+        (Strategy::Hybrid, 1, 300..=300, 50),
+    ] {
+        let broadcasts = (0..VALUES).map(|value| (value * 17 % NODES, 100)).collect();
+        let healthy = Experiment::on_tree(NODES, children, strategy, &[]);
+        let experiment = Experiment { broadcasts, delay_ms, ..healthy };
+        let cluster = experiment.play(Mode::New);
+        assert_eq!(experiment.outcome(&cluster).lacking, [NOBODY; VALUES]);
+        let copies = cluster.rumors / (NODES * VALUES);
+        assert!(copies <= copies_max, "{copies} copies per node and value in {experiment:?}");
+    }
+}
+
+#[test]
 fn values_that_were_left_to_a_digest_get_past_a_dead_neighbor() {
     let experiment = Experiment::on_tree(5, 2, Strategy::Tree, &[1]);
     for mode in MODES {
