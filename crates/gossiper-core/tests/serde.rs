@@ -1,5 +1,8 @@
 //! With the feature `serde`, a message that is encoded and decoded stays the same.
 
+// With `required-features` instead, Cargo would refuse `--test '*'` without the feature.
+#![cfg(feature = "serde")]
+
 use std::time::Duration;
 
 use gossiper_core::{
