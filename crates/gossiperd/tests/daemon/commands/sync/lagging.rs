@@ -22,7 +22,7 @@ impl Proxy {
         let url = format!("--url=http://{}", listener.local_addr().unwrap());
         let answer = format!(
             "HTTP/1.1 {status}\r\nGossiper-Status: catching_up\r\nContent-Type: application/json\r\n\
-             Connection: close\r\n\r\n{body}"
+             Gossiper-Features: all\r\nConnection: close\r\n\r\n{body}"
         );
         let is_lagging = Arc::new(AtomicBool::new(true));
         let (node, lags) = (node.api.0.clone(), is_lagging.clone());
