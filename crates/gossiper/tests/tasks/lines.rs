@@ -221,7 +221,10 @@ fn a_sample_that_fails_only_as_a_pipe_shows_its_handler() {
 #[test]
 fn a_missing_fallback_shows_the_lost_forward_the_late_check_and_the_values_of_that_moment() {
     let no_timer = ("threading.Thread(target=timer, daemon=True).start()", "");
-    let changes = [no_timer, ("TIMEOUT = 0.5", "TIMEOUT = 500")];
+    // An excerpt shows the values of its last line, and that would be this condition instead of the forward.
+    let cure = r#"if src in tree and src not in tree.get(name, []):
+                bypassers.add((as_text(body["message"]), src))"#;
+    let changes = [no_timer, (cure, ""), ("TIMEOUT = 0.5", "TIMEOUT = 500")];
     let says =
         [" is down.", "message=v", "lost", "check_acks_ok", "TIMEOUT = 500", "«del pending» - "];
     let text = expect("failure", &changes, &[], 1, &says);
