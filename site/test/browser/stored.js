@@ -69,10 +69,14 @@ export function stored() {
     for (const width of [1366, 960, 390]) {
       await other.page.setViewport({ width, height: 650 });
       await other.paste(`width = ${width}`);
-      await other.page.$eval("#desk", (it) => it.scrollIntoView({ behavior: "instant" }));
       await other.sees("body", "Press Download");
-      assert.ok(await isInView("#download", other.page), `Download is covered at ${width} px`);
-      assert.ok(await isInView("#unsaved", other.page));
+      // After a resize and a paste, the browser and the editor scroll by themselves, so the test may have to scroll again.
+      let areInView = false;
+      for (const deadline = Date.now() + 60_000; !areInView && Date.now() < deadline;) {
+        await other.page.$eval("#desk", (it) => it.scrollIntoView({ behavior: "instant" }));
+        areInView = await isInView("#download", other.page) && await isInView("#unsaved", other.page);
+      }
+      assert.ok(areInView, `Download or the warning is covered at ${width} px`);
     }
     await other.page.evaluate(() => localStorage.removeItem("filler"));
     await other.paste("saved = 1");
