@@ -126,7 +126,7 @@ fn every_choice_that_a_task_leaves_passes() {
             &[
                 (
                     to_everyone.0,
-                    "in sorted(set(tree) - {name, neighbor}, key=lambda it: it not in tree[name]):",
+                    "= sorted(set(tree) - {name, neighbor}, key=lambda it: it not in tree[name])",
                 ),
                 ("send(node, push)", r#"send(node, {**push, "type": "rescue"})"#),
                 (r#"== "broadcast":"#, r#"in ("broadcast", "rescue"):"#),
@@ -138,7 +138,7 @@ fn every_choice_that_a_task_leaves_passes() {
             &[
                 (
                     to_everyone.0,
-                    "in sorted(set(tree) - {name, neighbor}, key=lambda it: it not in tree[name]):",
+                    "= sorted(set(tree) - {name, neighbor}, key=lambda it: it not in tree[name])",
                 ),
                 ("send(node, push)", r#"send(node, {**push, "type": "rescue"})"#),
                 (r#"== "broadcast":"#, r#"in ("broadcast", "rescue"):"#),
