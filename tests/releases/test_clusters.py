@@ -33,6 +33,11 @@ def flags(url: str) -> dict[str, str]:
     return {it["key"]: it["payload"] for it in get(url, "topics/flags/keys")["keys"]}
 
 
+def connections(url: str) -> int:
+    answer = get(url, "members")
+    return sum(it["direct"] for it in answer["members"] if it["name"] != answer["me"])
+
+
 @pytest.mark.parametrize("names", ["abc", "cba"])
 @pytest.mark.parametrize(("version", "values"), [("0.1.0", {}), ("0.7.0", FLAGS)])
 def test_the_nodes_exchange_the_writes_that_only_one_of_them_has(
@@ -55,5 +60,9 @@ def test_the_nodes_exchange_the_writes_that_only_one_of_them_has(
             missed = [f"only {other}" for other in "abc" if other != name]
             assert orders(url, f"?after={positions[name]}") == missed
             assert sorted(it["name"] for it in get(url, "members")["members"]) == ["a", "b", "c"]
+        # The first and the last node try each other's recorded ports before they connect.
+        wait_until(
+            "all nodes are connected", lambda: all(connections(it) == 2 for it in urls.values())
+        )
         new.command("set", "flags", "last", "upgraded", "--reach=3")
         assert [flags(url)["last"] for url in urls.values()] == ["upgraded"] * 3
