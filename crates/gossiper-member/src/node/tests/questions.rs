@@ -294,10 +294,14 @@ impl World {
             );
             assert!(if is_own { arrived == published.time } else { arrived > published.time });
             if self.is_undisturbed && !is_own {
-                // The message has followed the tree.
+                // The message has followed the tree, unless its publisher's direct copy came first.
                 let sender = answers[&self.place(step.from)].report;
                 assert_eq!((step.via, step.hops), (Via::Tree, sender.step.unwrap().hops + 1));
-                assert!(report.uplink == Some(step.from) || sender.uplink == Some(from));
+                if step.is_copy {
+                    assert_eq!(step.from, id.origin);
+                } else {
+                    assert!(report.uplink == Some(step.from) || sender.uplink == Some(from));
+                }
             }
         }
     }
