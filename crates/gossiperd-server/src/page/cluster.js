@@ -1,9 +1,9 @@
 // The cluster: its tree, its rates, and which members are down or behind.
 
-const STATES = { up: "up to date", behind: "lagging", down: "down", silent: "no answer" };
+const STATES = { up: "up to date", behind: "lagging", down: "down", silent: "no answer", too_old: "too old to say" };
 /** Only the row of the serving node has a status. */
 const STALE = { isolated: "isolated", catching_up: "catching up" };
-const WORST_FIRST = ["behind", "down", "silent", "up"];
+const WORST_FIRST = ["behind", "down", "silent", "too_old", "up"];
 const CHANGES_MAX = 4;
 /** A node that was away takes the others for down until it has found them again. The log waits this long. */
 const SETTLE_MS = 5000;

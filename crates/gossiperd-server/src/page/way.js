@@ -12,6 +12,7 @@ const WITHOUT_WAY = {
   missing: ["doesn't have it", "doesn't have it", "don't have it"],
   down: ["down", "is down and can't be asked", "are down and can't be asked"],
   silent: ["no answer", "doesn't answer", "don't answer"],
+  too_old: ["too old to say", "is too old to say", "are too old to say"],
 };
 /** The pause between questions about a message that is still missing somewhere grows up to this. */
 const RETRY_MAX_MS = 30000;
