@@ -74,6 +74,7 @@
 //! | [progress](model::progress::Progress) | The last id of each publisher. It means the same at every node. |
 //! | note | A small metadata record in the store, under a name. |
 //! | request | A message with an idempotency key. |
+//! | attempt | An idempotency key with the hash of its write's content. |
 //! | tombstone | The last change of a key that was removed, or whose TTL has ended. |
 //! | bare | An expired value without its payload. It keeps its id, its version, and its end. |
 //! | claim | One write's hold on an idempotency key. |
