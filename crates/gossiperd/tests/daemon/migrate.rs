@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Api, Cluster, Events, GOSSIPERD, payloads, short, wait_until};
+use crate::support::{Api, Cluster, Events, GOSSIPERD, error_of, payloads, short, wait_until};
 
 /// The folder of a node, and what the API of that version returned for it.
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../gossiper-net/tests/data/0.1.0");
@@ -242,6 +242,16 @@ fn a_folder_that_has_evicted_for_memory_keeps_the_other_messages() {
     let node = cluster.node("a", &["--retain-age", "forever"]);
     assert_eq!(node.api.payloads("flags"), ["blue"]);
     assert_eq!(node.api.payloads("orders"), Vec::from_iter((26..=100).map(|it| it.to_string())));
+}
+
+#[test]
+fn the_folder_of_a_node_that_never_reached_its_seed_keeps_everything_and_gives_no_backup() {
+    let cluster = Cluster::new();
+    copy_numbered(&cluster, 14);
+    let error = error_of(&["backup", "--data", &cluster.path("a"), &cluster.path("copy")]);
+    assert!(error.contains("never had its cluster's data"), "{error}");
+    let node = cluster.node("a", &["--retain-age", "forever"]);
+    assert_eq!(node.api.payloads("orders"), ["one", "two"]);
 }
 
 #[test]
