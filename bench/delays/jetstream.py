@@ -64,7 +64,10 @@ class Client:
         inbox = f"{self.inbox}.{next(self.numbers)}"
         self.answers[inbox] = asyncio.get_running_loop().create_future()
         self.writer.write(f"PUB {subject} {inbox} {len(body)}\r\n".encode() + body + b"\r\n")
-        answer = await asyncio.wait_for(self.answers[inbox], timeout)
+        # In Python 3.11, `wait_for` drops a cancellation that comes together with the answer, so a
+        # loop of retries could outlive its trial.
+        async with asyncio.timeout(timeout):
+            answer = await self.answers[inbox]
         # An answer with a status line says that nobody serves the subject.
         if answer.startswith(b"NATS/") or "error" in (fields := json.loads(answer)):
             raise RefusedError(answer)

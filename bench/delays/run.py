@@ -7,7 +7,8 @@ cases and systems have clusters of their own, side by side. A run takes about 80
 
 It needs Linux with util-linux, iproute2, and openssl, access to /dev/net/tun, and NATS 2.11 or
 later. All traffic stays in network namespaces of its own, and the data is in $TMPDIR. The exit
-status is 1 if a cluster has failed, or if the machine was too busy to keep the network's timing.
+status is 1 if a cluster has failed or exceeded --timeout, or if the machine was too busy to keep
+the network's timing.
 """
 
 import argparse
@@ -32,6 +33,8 @@ from network import TOLERANCE
 LATE_MAX = 0.01
 # The seconds between the starts of two clusters, which need more CPU time than running ones.
 STAGGER = 0.2
+# The seconds after which a trial fails. It takes about 80, and 60 more if a change never arrives.
+TIMEOUT = 240
 
 
 @dataclass(frozen=True)
@@ -68,7 +71,9 @@ def column_of(system: str, program: str, prefix: str = "") -> Column:
     return Column(system, path, f"{prefix}{system} {version[0]}")
 
 
-async def run_trial(case: str, column: Column, phase: float, wait: float) -> Result | None:
+async def run_trial(
+    case: str, column: Column, phase: float, wait: float, timeout: float
+) -> Result | None:
     await asyncio.sleep(wait)
     # Without root, a user namespace gives the right to make the others. When the first process of
     # a PID namespace ends, the kernel ends the servers in it.
@@ -79,24 +84,30 @@ async def run_trial(case: str, column: Column, phase: float, wait: float) -> Res
             *command, case, str(phase), folder, stdout=subprocess.PIPE, stderr=subprocess.PIPE
         )
         try:
-            output, errors = await process.communicate()
+            # The limit is outside the trial, so it also holds if the trial's event loop is stuck.
+            async with asyncio.timeout(timeout):
+                output, errors = await process.communicate()
+        except TimeoutError:
+            reason = f"it hasn't ended within {timeout:g} s (--timeout)"
+        else:
+            if process.returncode == 0:
+                return Result(**json.loads(output))
+            reason = errors.decode()
         finally:
             if process.returncode is None:
                 process.kill()
                 await process.wait()
-        if process.returncode == 0:
-            return Result(**json.loads(output))
-        print(f"{case} has failed with {column.title}:\n{errors.decode()}", file=sys.stderr)
+        print(f"{case} has failed with {column.title}:\n{reason}", file=sys.stderr)
         for log in sorted(Path(folder).glob("*.log")):
             print(f"{log.name} ends:\n{log.read_text(errors='replace')[-1000:]}", file=sys.stderr)
         return None
 
 
-async def measure(cases: list[str], columns: list[Column], runs: int) -> Results:
+async def measure(cases: list[str], columns: list[Column], runs: int, timeout: float) -> Results:
     results: Results = {(case, column): [] for case in cases for column in columns}
     for run in range(runs):
         phase = (run + 0.5) / runs
-        trials = (run_trial(*key, phase, at * STAGGER) for at, key in enumerate(results))
+        trials = (run_trial(*key, phase, at * STAGGER, timeout) for at, key in enumerate(results))
         outcomes = await asyncio.gather(*trials)
         if not any(outcomes):
             raise SystemExit("no cluster has run; --help says what the benchmark needs")
@@ -148,6 +159,7 @@ def main() -> None:
     add("--earlier", metavar="PATH", help="another gossiperd, which gets a column of its own")
     add("--only", nargs="+", choices=CASES, default=CASES)
     add("--runs", type=int, default=5, metavar="N")
+    add("--timeout", type=float, default=TIMEOUT, metavar="SECONDS", help="for each cluster's run")
     options = parser.parse_args()
     if options.runs < 1:
         parser.error("give at least one run")
@@ -162,7 +174,7 @@ def main() -> None:
     # The servers must end with this program.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
 
-    results = asyncio.run(measure(cases, columns, options.runs))
+    results = asyncio.run(measure(cases, columns, options.runs, options.timeout))
     print_table(cases, columns, results, options.runs)
     was_busy = any(map(is_disturbed, results.values()))
     if was_busy:
