@@ -313,7 +313,7 @@ impl Gossiper {
         }
     }
 
-    /// Whether the node has begun to stop, and takes no further commands.
+    /// Whether the node is stopping, and takes no further commands.
     #[doc(hidden)]
     #[must_use]
     pub fn is_stopping(&self) -> bool {

@@ -71,7 +71,7 @@ pub fn written() -> u64 {
     WRITTEN.load(Ordering::Relaxed)
 }
 
-/// Stdout, where the kernel tells how far its consumer has read.
+/// Stdout, where the kernel reports how far its consumer has read.
 #[derive(Clone, Copy)]
 pub struct Pipe(());
 

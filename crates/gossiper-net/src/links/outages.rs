@@ -147,7 +147,7 @@ pub(super) struct Outages {
     heard: HashMap<SocketAddr, Option<Span>>,
     /// Why the last discovery probe at each host in `--join` has failed.
     probes: HashMap<String, Cause>,
-    /// When this node last refused a node at each address for its age. A probe only makes such a seed dial back in vain.
+    /// When this node last refused a node at each address for its age. A probe only makes such a seed dial back, and be refused again.
     outdated: HashMap<SocketAddr, Instant>,
     /// When a member last said that it talks to another node with this node's name.
     displaced: Option<Instant>,

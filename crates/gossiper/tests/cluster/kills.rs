@@ -46,7 +46,7 @@ fn expect_valid(seeds: impl Iterator<Item = u64>) {
 
 #[test]
 fn no_value_is_lost_under_kills_beside_other_faults() {
-    // In the last two, the checker once took `"gossiper": 2` for a copy of the value 2.
+    // In the last two, `"gossiper": 2` must not count as a copy of the value 2.
     expect_valid((0..16).chain([208, 227]));
 }
 

@@ -1,4 +1,4 @@
-//! Changes several keys in one request, which the node finishes once it has begun to store, even if its client leaves.
+//! Changes several keys in one request, which the node finishes once it has started to store, even if its client leaves.
 //!
 //! This is no transaction. The log gets ordinary writes, so readers can see some of them before the others, and a
 //! crash or a full disk can keep a part.

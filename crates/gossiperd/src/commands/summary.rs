@@ -20,7 +20,7 @@ pub(super) enum Detail {
 }
 
 impl Detail {
-    /// The detail that nobody has asked for. Any value can be a password, and a stream that isn't a terminal can be a job's log.
+    /// The default detail. Any value can be a password, and a stream that isn't a terminal can be a job's log.
     pub(super) fn at_most_for(self, stream: &impl IsTerminal) -> Self {
         if stream.is_terminal() { self } else { Self::Sizes }
     }

@@ -10,7 +10,7 @@ use super::{Results, Value, items, micros};
 use crate::recording::observer::VALUES_MAX;
 use crate::recording::{Entry, Event};
 
-/// The recording also follows this many values that a node lists although nobody has broadcast them.
+/// The recording also follows this many values that a node lists although no client has broadcast them.
 const INVENTED_MAX: usize = 10;
 
 /// A line of `history.jsonl`. Its first line has none of these fields.
@@ -103,7 +103,7 @@ pub(super) fn read(
     Ok((followed, Holdings::new(plan.nodes.len(), broadcasts, facts, is_watched)))
 }
 
-/// The clients' successful reads. The first values in them that nobody has broadcast become followed.
+/// The clients' successful reads. The first values in them that no client has broadcast become followed.
 fn reads(
     folder: &Path,
     names: &[String],
