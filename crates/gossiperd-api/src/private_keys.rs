@@ -12,9 +12,24 @@ const ENDINGS: [&[u8]; 2] = [b"PRIVATE KEY-----", b"PRIVATE KEY BLOCK-----"];
 /// The kind of a key has at most this many bytes.
 const KIND_MAX: usize = 40;
 
-/// Whether a PEM private key (RFC 7468) begins anywhere in a value, also in a JSON string.
-pub fn has_private_key(value: &[u8]) -> bool {
-    boundary(value, b"-----BEGIN ").is_some()
+/// The headers between a key's boundary and its first line of base64 have at most this many bytes.
+const HEADERS_MAX: usize = 1_024;
+/// That line has at least this many characters.
+const LINE_MIN: usize = 40;
+
+/// Whether a PEM private key (RFC 7468) begins anywhere in a value, also in a JSON string. A boundary without base64 after it
+/// is no key: a site's script that parses keys must stay readable for the web server.
+pub fn has_private_key(mut rest: &[u8]) -> bool {
+    // JSON may escape a slash.
+    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/\\".contains(byte);
+    while let Some(begin) = boundary(rest, b"-----BEGIN ") {
+        rest = &rest[begin.end..];
+        let near = &rest[..rest.len().min(HEADERS_MAX + LINE_MIN)];
+        if near.split(|byte| !is_base64(byte)).any(|run| run.len() >= LINE_MIN) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Replaces each PEM private key with a few digits of its hash, so that a diff still shows whether the key
@@ -67,6 +82,20 @@ mod tests {
 
     fn hidden(text: &str) -> String {
         String::from_utf8(hide_private_keys(text.as_bytes())).unwrap()
+    }
+
+    #[test]
+    fn a_value_has_a_key_only_if_base64_follows_the_boundary() {
+        let (begin, line) = ("-----BEGIN PRIVATE KEY-----", "MC4CAQAwBQYDK2VwBCIEI/".repeat(3));
+        let script = format!("if (!pem.startsWith('{begin}')) throw new TypeError('no PKCS#8');\n");
+        assert!(!has_private_key(script.as_bytes()));
+        for between in ["\n", "\r\n", r"\n", "\n    ", "\" +\n  \"", "\nComment: a\n\n", ""] {
+            for line in [line.clone(), line.replace('/', r"\/")] {
+                let key = format!("{begin}{between}{line}");
+                assert!(has_private_key(key.as_bytes()), "{key}");
+                assert!(has_private_key((script.repeat(20) + &key).as_bytes()), "{key}");
+            }
+        }
     }
 
     #[test]

@@ -283,7 +283,7 @@ fn the_state_moves_to_its_own_folder_and_still_owns_the_files() {
 
 #[test]
 fn only_the_owner_may_read_a_new_private_key_unless_there_is_a_mode() {
-    const KEY: &str = "-----BEGIN EC PRIVATE KEY-----\nAAAA\n-----END EC PRIVATE KEY-----\n";
+    const KEY: &str = "-----BEGIN EC PRIVATE KEY-----\nAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA\n-----END EC PRIVATE KEY-----\n";
     let mut it = Machine::new();
     let key = |name: &str| format!("{name}={KEY}");
     let json = format!(r#"account.json={{"key":{KEY:?}}}"#);
