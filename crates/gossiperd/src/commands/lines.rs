@@ -83,7 +83,7 @@ impl<'a> Lines<'a> {
         }
         // The decoder replaces what it can't convert, and takes UTF-32 for UTF-16 with NUL characters.
         if self.is_converted && String::from_utf8_lossy(&line).contains(['\u{fffd}', '\0']) {
-            return Err("stdin begins like UTF-16, but this line isn't: save it as UTF-8, or publish its bytes with --raw".into());
+            return Err("stdin begins like UTF-16, but this line has a NUL, an invalid character, or the replacement character U+FFFD: save it as UTF-8, or publish its bytes with --raw".into());
         }
         if self.may_warn
             && let Some(flaw) = flaw(&line)
