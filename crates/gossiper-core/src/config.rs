@@ -36,8 +36,9 @@ pub struct Config {
     /// messages. Sensible values are 100 ms to 1 min.
     pub gossip_interval: Duration,
     /// The shortest time after which a missing acknowledgement counts as a failure. If round trips
-    /// take longer than this, the node waits longer, except for plain messages on a given tree. A
-    /// shorter time-out finds dead neighbors sooner, and bypasses slow ones for nothing.
+    /// take longer than this, the node waits longer, except on a given tree for a peer that
+    /// hasn't shown that it understands frames. A shorter time-out finds dead neighbors sooner, and
+    /// bypasses slow ones for nothing.
     pub ack_timeout: Duration,
     /// The time between two batches of values under load. After a pause, values leave at once. A
     /// longer pace costs fewer messages and delays values by up to as much. Sensible values are 0

@@ -189,6 +189,9 @@ impl Node {
         if let Some(link) = self.links.get_mut(&from) {
             link.on_heard(self.now);
             if has_changed {
+                if self.overlay.is_given() && self.speaks_frames(from) {
+                    self.link(from).on_switch_to_frames();
+                }
                 self.refresh_place();
             }
         }

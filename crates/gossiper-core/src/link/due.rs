@@ -81,7 +81,8 @@ pub(crate) struct Surroundings {
     pub(crate) usual_rtt: Option<Rtt>,
     /// How long the node's other links may take up its uplink before a link gets its turn. That extends the time-outs of frames.
     pub(crate) turns: Duration,
-    /// On a given tree, the time-out of plain messages. The protocol fixes it, so round trips don't extend it.
+    /// On a given tree, the time-out of plain messages. The protocol fixes it, so round trips extend it only after
+    /// the receiver has [switched to frames](Link::on_switch_to_frames).
     pub(crate) given_timeout: Option<Duration>,
     pub(crate) summary: Summary,
     /// When the node last learned a value.
@@ -133,7 +134,8 @@ impl Link {
     /// How long an answer may take. A long round trip extends the configured time-out, and a short
     /// one never shortens it.
     pub(super) fn patience(&self, around: &Surroundings) -> Duration {
-        let rtt = self.health.rtt.or(around.usual_rtt).map_or(Duration::ZERO, Rtt::timeout);
+        let estimate = self.health.rtt.or(self.plain.late_rtt).or(around.usual_rtt);
+        let rtt = estimate.map_or(Duration::ZERO, Rtt::timeout);
         // On a given tree, a false alarm shows in the counters, and plain messages would raise none.
         let passing_on = around.given_timeout.map_or(Duration::ZERO, |_| around.rates.passing_on);
         let delay = around.rates.ack_delay.saturating_add(passing_on);
@@ -167,7 +169,8 @@ impl Link {
     /// When the acknowledgement of the oldest plain message is overdue.
     pub(super) fn plain_overdue_at(&self, around: &Surroundings) -> Option<Instant> {
         let sent = self.plain.oldest()?;
-        Some(sent + around.given_timeout.unwrap_or_else(|| self.patience(around)))
+        let fixed = around.given_timeout.filter(|_| !self.plain.has_switched);
+        Some(sent + fixed.unwrap_or_else(|| self.patience(around)))
     }
 
     fn ack_at(&self, around: &Surroundings) -> Option<Instant> {

@@ -5,6 +5,7 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
+use super::Rtt;
 use crate::store::ValueIx;
 use crate::{Instant, MessageId};
 
@@ -21,7 +22,12 @@ struct Sent {
 pub(crate) struct Plain {
     sent: VecDeque<Sent>,
     /// On a given tree, the latest messages that have timed out, so that a late acknowledgement still counts.
-    overdue: BTreeMap<MessageId, ValueIx>,
+    overdue: BTreeMap<MessageId, (Instant, ValueIx)>,
+    /// On a given tree, whether the receiver has switched to frames since the last of these values left.
+    pub(super) has_switched: bool,
+    /// The round trip of the latest acknowledgement, if it came too late. It stands in until a frame has measured the link. It
+    /// isn't a sample for that estimate, because a peer that was only paused would then count as slow for long.
+    pub(super) late_rtt: Option<Rtt>,
 }
 
 impl Plain {
@@ -32,6 +38,7 @@ impl Plain {
     pub(crate) fn on_sent(&mut self, id: Option<MessageId>, at: Instant, value: ValueIx) {
         let place = self.sent.partition_point(|sent| sent.at <= at);
         self.sent.insert(place, Sent { id, at, value });
+        self.has_switched = false;
     }
 
     /// Takes the values that no plain acknowledgement can name.
@@ -46,6 +53,7 @@ impl Plain {
     /// one of these.
     pub(crate) fn on_ack(&mut self, of: MessageId) -> Option<(Instant, ValueIx)> {
         let place = self.sent.iter().position(|sent| sent.id == Some(of))?;
+        self.late_rtt = None;
         self.sent.remove(place).map(|sent| (sent.at, sent.value))
     }
 
@@ -65,7 +73,8 @@ impl Plain {
 
     /// The oldest message is about to be given up. Its acknowledgement may still come.
     pub(super) fn remember_oldest(&mut self) {
-        self.overdue.extend(self.sent.front().and_then(|sent| Some((sent.id?, sent.value))));
+        let oldest = self.sent.front().and_then(|sent| Some((sent.id?, (sent.at, sent.value))));
+        self.overdue.extend(oldest);
         if self.overdue.len() > super::OWED_MAX {
             self.overdue.pop_first();
         }
@@ -73,9 +82,10 @@ impl Plain {
 
     /// Returns the value if this acknowledges a message that has timed out. A repeat of that value no longer waits either.
     /// Otherwise, a round trip that exceeds the time-out would repeat the value forever.
-    pub(crate) fn on_late_ack(&mut self, of: MessageId) -> Option<ValueIx> {
-        let value = self.overdue.remove(&of)?;
+    pub(crate) fn on_late_ack(&mut self, now: Instant, of: MessageId) -> Option<ValueIx> {
+        let (at, value) = self.overdue.remove(&of)?;
         self.sent.retain(|sent| sent.value != value);
+        self.late_rtt = Some(Rtt::with(None, now - at));
         Some(value)
     }
 

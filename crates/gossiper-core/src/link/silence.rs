@@ -7,6 +7,9 @@
 //! Probes find out when the suspect answers again. A neighbor then gets a digest. The receiver of direct deliveries gets only
 //! the values that it hasn't acknowledged. A node may have hundreds of such peers, and all would answer a digest with the
 //! same values.
+//!
+//! A suspect may only be slow. If round trips exceed 500 ms, each plain message times out, because the protocol fixes that
+//! time for other programs. Those false alarms end as soon as the peer shows that it understands frames.
 
 use core::time::Duration;
 
@@ -47,6 +50,15 @@ impl Link {
         }
         (sent.bytes, out.awaited, out.flow.bytes) = (0, 0, 0);
         while out.in_flight.pop_front_if(|sent| now - sent.at > FRAMES_KEPT).is_some() {}
+    }
+
+    /// The peer has shown that it understands frames, so the plain messages on their way get as much time as a frame.
+    ///
+    /// Its suspicion ends, too. Otherwise, its earlier messages, which announce nothing and are still arriving, would look
+    /// like those of another program that has replaced it.
+    pub(crate) fn on_switch_to_frames(&mut self) {
+        self.on_answer();
+        self.plain.has_switched = true;
     }
 
     /// A direct delivery has timed out. Beyond a limit, the oldest such value is left to a digest.

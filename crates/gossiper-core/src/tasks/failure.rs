@@ -68,7 +68,7 @@ impl Node {
         self.unshared.on_answer(of);
         let acked = self.links.get_mut(&from).and_then(|link| link.plain.on_ack(of));
         if let Some(link) = self.links.get_mut(&from)
-            && let Some(value) = link.plain.on_late_ack(of)
+            && let Some(value) = link.plain.on_late_ack(self.now, of)
         {
             link.on_holder(value);
         }
@@ -85,13 +85,10 @@ impl Node {
         let (now, rates) = (self.now, Rates::of(&self.config));
         let is_neighbor = !self.overlay.is_direct(silent);
         let round_trip = self.usual_rtt.map_or(rates.timeout, Rtt::timeout);
-        if self.link(silent).on_silence(now, &rates, is_neighbor) {
-            if is_neighbor {
-                self.schedule.on_tree_failure(now);
-            } else if round_trip >= rates.timeout {
-                // On a slow network, all direct deliveries time out. Their late acknowledgements save the probes.
-                self.link(silent).probe(now + round_trip);
-            }
+        let is_new = self.link(silent).on_silence(now, &rates, is_neighbor);
+        if is_new && !is_neighbor && round_trip >= rates.timeout {
+            // On a slow network, all direct deliveries time out. Their late acknowledgements save the probes.
+            self.link(silent).probe(now + round_trip);
         }
         while self.has_budget()
             && let Some(value) = self.link(silent).take_overdue_plain(now, around)

@@ -363,19 +363,68 @@ fn nodes_that_know_the_same_values_by_different_names_do_not_send_them_again() {
 fn a_healthy_tree_does_not_flood_if_round_trips_exceed_the_time_out() {
     const NODES: usize = 50;
     const VALUES: usize = 20;
-    for (strategy, children, delay_ms, copies_max) in [
-        (Strategy::Tree, 4, 300..=300, 10),
-        (Strategy::Hybrid, 4, 300..=300, 30),
-        (Strategy::Hybrid, 4, 100..=400, 30),
-        (Strategy::Hybrid, 1, 300..=300, 50),
+    for (strategy, children, delay_ms, messages_max, copies_max) in [
+        (Strategy::Tree, 4, 300..=300, 6, 8),
+        (Strategy::Hybrid, 4, 300..=300, 6, 6),
+        (Strategy::Hybrid, 4, 100..=400, 5, 5),
+        (Strategy::Hybrid, 1, 300..=300, 12, 9),
     ] {
         let broadcasts = (0..VALUES).map(|value| (value * 17 % NODES, 100)).collect();
         let healthy = Experiment::on_tree(NODES, children, strategy, &[]);
         let experiment = Experiment { broadcasts, delay_ms, ..healthy };
         let cluster = experiment.play(Mode::New);
         assert_eq!(experiment.outcome(&cluster).lacking, [NOBODY; VALUES]);
-        let copies = cluster.rumors / (NODES * VALUES);
-        assert!(copies <= copies_max, "{copies} copies per node and value in {experiment:?}");
+        let [messages, copies] = [cluster.messages, cluster.rumors].map(|it| it / (NODES * VALUES));
+        assert!(
+            messages <= messages_max && copies <= copies_max,
+            "{messages} messages and {copies} copies per node and value in {experiment:?}"
+        );
+    }
+}
+
+/// A line of three nodes with round trips of 580 ms. Node 0 has broadcast ten values per second for two seconds.
+fn slow_line(strategy: Strategy) -> Cluster {
+    let broadcasts = vec![(0, 100); 20];
+    let healthy = Experiment::on_tree(3, 1, strategy, &[]);
+    Experiment { broadcasts, delay_ms: 290..=290, ..healthy }.play(Mode::New)
+}
+
+#[test]
+fn a_slow_neighbor_is_bypassed_only_until_it_has_shown_that_it_understands_frames() {
+    for strategy in [Strategy::Tree, Strategy::Hybrid] {
+        let cluster = slow_line(strategy);
+        // The fifth push announces frames, and its acknowledgement is back after 980 ms.
+        let bypassed = cluster.warnings.iter().filter(|it| it.node == 0).map(|it| &it.value[..]);
+        assert_eq!(Vec::from_iter(bypassed), [b"0", b"1", b"2", b"3", b"4"], "{strategy:?}");
+    }
+}
+
+#[test]
+fn a_slow_neighbor_that_dies_is_bypassed_and_later_values_wait_500_ms() {
+    let mut cluster = slow_line(Strategy::Tree);
+    cluster.crash(1);
+    cluster.broadcast(0, "first");
+    cluster.run_for(3 * SECOND);
+    assert_eq!(cluster.lacking("first"), NOBODY);
+    let due = cluster.now + Duration::from_millis(500 + 290);
+    cluster.broadcast(0, "later");
+    cluster.run_for(3 * SECOND);
+    assert_eq!(cluster.delivered[2][&b"later"[..]], due);
+}
+
+#[test]
+fn another_program_gets_500_ms_although_its_last_acknowledgement_was_late() {
+    let mut root = Bench::new(0, 3, config(Strategy::Tree));
+    root.give_links(&[(0, 1), (1, 2)]);
+    for value in ["a", "b", "c"] {
+        let id = root.broadcast(value).into_iter().find_map(|output| match output {
+            Output::Send { to: NodeId(1), id, .. } => Some(id),
+            _ => None,
+        });
+        let is_bypass = |output: &Output| matches!(output, Output::Undelivered { direct: 1, .. });
+        assert!(root.run_for(SECOND / 2).iter().any(is_bypass), "{value}");
+        root.run_for(SECOND / 5);
+        root.receive_plainly(1, 1, Message::Ack { of: id.expect("the value is forwarded") });
     }
 }
 
