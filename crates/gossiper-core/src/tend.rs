@@ -154,6 +154,9 @@ impl Node {
             let is_leaf = is_computed && link.uplink() == Some(peer);
             link.compares = may_compare && (uplink == Some(peer) || is_leaf);
         }
+        self.partners_behind_suspects()
+            .into_iter()
+            .for_each(|peer| self.link(peer).compares = true);
         let must_introduce = self.overlay.attachment() == Attachment::ByChild;
         if before.uplink != uplink && (!before.neighbors.is_empty() || must_introduce) {
             // The old uplink may have acknowledged values without passing them on.

@@ -9,7 +9,7 @@ use crate::node::Node;
 use crate::overlay::LARGE;
 use crate::store::ValueIx;
 use crate::streams::{Lacking, StreamId};
-use crate::{Frame, NodeId, Rumor, RumorId, StreamDigest};
+use crate::{Frame, NodeId, Rumor, RumorId, Strategy, StreamDigest};
 
 impl Node {
     /// Answers a digest with a single frame. Returns whether `theirs` lacks anything.
@@ -49,7 +49,7 @@ impl Node {
         may_go: impl Fn(ValueIx, RumorId) -> bool,
     ) -> Option<Frame> {
         lacking.peek()?;
-        let under_way = self.links.get(&to).map_or(Vec::new(), |link| link.under_way());
+        let under_way = self.under_way_to(to);
         let (mut frame, mut bytes) = (Frame::default(), 0);
         let mut forgotten = BTreeMap::<_, Vec<_>>::new();
         let mut postponed = BTreeSet::new();
@@ -80,6 +80,17 @@ impl Node {
             frame.forgotten.push(StreamDigest { origin, incarnation, upto: 0, beyond });
         }
         (!frame.rumors.is_empty() || !frame.forgotten.is_empty()).then_some(frame)
+    }
+
+    /// The values on their way to a peer, sorted. In the pure tree, the way may lead through a neighbor: a value that waits
+    /// for its time-out there must not get past that neighbor in a [comparison](Self::partners_behind_suspects).
+    fn under_way_to(&self, to: NodeId) -> Vec<ValueIx> {
+        let is_behind = self.overlay.is_direct(to) && self.config.strategy == Strategy::Tree;
+        let neighbors = if is_behind { self.overlay.neighbors() } else { &[] };
+        let links = neighbors.iter().chain([&to]).filter_map(|peer| self.links.get(peer));
+        let mut values = Vec::from_iter(links.flat_map(|link| link.under_way()));
+        values.sort_unstable();
+        values
     }
 
     /// If a peer lacks rumors in a quiet moment, the tree has failed.

@@ -155,8 +155,10 @@ pub(crate) struct Link {
     progress: Progress,
     pub(crate) plain: Plain,
     /// Whether this node compares what it holds with the neighbor: the neighbor is its uplink, or
-    /// doesn't relay.
+    /// doesn't relay, or has bypassed a suspect.
     pub(crate) compares: bool,
+    /// In the pure tree, the latest node that has delivered a value directly from behind this neighbor.
+    pub(crate) bypassed_by: Option<NodeId>,
 }
 
 /// News about a link from a frame.

@@ -12,6 +12,7 @@
 //!
 //! Plain messages and frames are two encodings of these steps. In both, each value waits for its own time-out, also at a
 //! neighbor that has been silent before. `link/silence.rs` repairs what a silent peer has missed, once that peer answers.
+//! [`Node::partners_behind_suspects`] recovers the values that a dead neighbor has acknowledged, but not passed on.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -19,9 +20,10 @@ use alloc::vec::Vec;
 use crate::link::{Rates, Rtt, Surroundings};
 use crate::node::Node;
 use crate::overlay::{Overlay, TreeKind};
+use crate::peers::Speaks;
 use crate::receive::Learned;
 use crate::store::{Delivery, ValueIx, Via};
-use crate::{Message, MessageId, NodeId, Output, Payload, RumorId};
+use crate::{Message, MessageId, NodeId, Output, Payload, RumorId, Strategy};
 
 impl Node {
     /// Forwards a new value to all neighbors but the one that it came from.
@@ -99,6 +101,10 @@ impl Node {
             // The neighbor should have got some values through a digest, and passed them on.
             self.behind(silent).into_iter().for_each(|peer| self.link(peer).schedule_digest());
         }
+        if self.link(silent).bypassed_by.is_some() {
+            // This neighbor may have become a suspect, or have been bypassed by another node than before.
+            self.refresh_place();
+        }
     }
 
     /// Delivers a value directly to the nodes behind a silent peer, unless another node has done so.
@@ -153,7 +159,26 @@ impl Node {
         let toward = self.overlay.hop_toward(from);
         for &neighbor in toward.as_ref().map_or(self.overlay.neighbors(), core::slice::from_ref) {
             self.served.insert(value, neighbor, self.config.awaited_max);
+            if self.config.strategy == Strategy::Tree {
+                self.links.entry(neighbor).and_modify(|link| link.bypassed_by = Some(from));
+            }
         }
+    }
+
+    /// A dead neighbor may have acknowledged a value, and died before it could repeat a lost forward. No time-out finds that
+    /// value, and the pure tree has no rounds. So its nodes compare their values with the node that has bypassed a suspect.
+    pub(crate) fn partners_behind_suspects(&self) -> Vec<NodeId> {
+        let links = self.overlay.neighbors().iter().filter_map(|neighbor| self.links.get(neighbor));
+        let partners = links.filter(|link| link.is_suspect()).filter_map(|link| link.bypassed_by);
+        let partners =
+            partners.filter(|&it| self.overlay.is_direct(it) && self.members.is_peer(it));
+        let may_compare = |&peer: &NodeId| match self.speaks(peer) {
+            Speaks::Frames => true,
+            // Another program expects no timed traffic during the first gossip interval.
+            Speaks::Unknown => self.started_at + self.config.gossip_interval <= self.now,
+            Speaks::Plain => false,
+        };
+        partners.filter(may_compare).collect()
     }
 
     /// The node has got another topology. Its place is still the old one.

@@ -282,13 +282,16 @@ fn one_dead_node_costs_a_second_push_only_for_each_of_its_orphans() {
 fn each_value_waits_for_its_own_time_out_although_the_neighbor_has_long_been_silent() {
     let experiment =
         Experiment { delay_ms: 10..=10, ..Experiment::on_tree(5, 2, Strategy::Tree, &[1]) };
-    for mode in MODES {
-        let mut cluster = experiment.start(mode);
-        for value in ["a", "b", "c"] {
-            let due = cluster.now + Duration::from_millis(510);
-            cluster.broadcast(0, value);
-            cluster.run_for(30 * SECOND);
-            assert_eq!(cluster.delivered[3][value.as_bytes()], due, "{mode:?}");
+    // After the shorter pauses, an orphan compares its values with node 0 while the next value waits there.
+    for pause in [600, 900, 1_500, 30_000].map(Duration::from_millis) {
+        for mode in MODES {
+            let mut cluster = experiment.start(mode);
+            for value in ["a", "b", "c"] {
+                let due = cluster.now + Duration::from_millis(510);
+                cluster.broadcast(0, value);
+                cluster.run_for(pause);
+                assert_eq!(cluster.delivered[3][value.as_bytes()], due, "{mode:?}, {pause:?}");
+            }
         }
     }
 }
@@ -425,6 +428,29 @@ fn another_program_gets_500_ms_although_its_last_acknowledgement_was_late() {
         assert!(root.run_for(SECOND / 2).iter().any(is_bypass), "{value}");
         root.run_for(SECOND / 5);
         root.receive_plainly(1, 1, Message::Ack { of: id.expect("the value is forwarded") });
+    }
+}
+
+#[test]
+fn the_pure_tree_repairs_a_lost_forward_of_a_relay_that_has_died() {
+    // Node 1 relays between nodes 0, 3, and 4. Either side may lack the value, and either may send the next one.
+    for mode in MODES {
+        for (first, second) in [(0, 0), (0, 3), (3, 0), (3, 3), (0, 4)] {
+            let healthy = Experiment::on_tree(5, 2, Strategy::Tree, &[]);
+            let mut cluster = Experiment { delay_ms: 10..=10, ..healthy }.start(mode);
+            cluster.is_cut = match first {
+                0 => |from, to| (from, to) == (1, 3),
+                _ => |from, to| (from, to) == (1, 0),
+            };
+            cluster.broadcast(first, "lost");
+            cluster.run_for(Duration::from_millis(400));
+            cluster.crash(1);
+            cluster.run_for(5 * SECOND);
+            assert_ne!(cluster.lacking("lost"), NOBODY, "no time-out shows the death");
+            cluster.broadcast(second, "next");
+            cluster.run_for(10 * SECOND);
+            assert_eq!(cluster.lacking("lost"), NOBODY, "{mode:?}, from {first} and {second}");
+        }
     }
 }
 
