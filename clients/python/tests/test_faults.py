@@ -12,9 +12,10 @@ import pytest
 from cluster import Cluster, wait_until
 
 from gossiper import Change, GossiperError, Message, RefusedError, UnavailableError
-from gossiper._http import LinkError, Session
+from gossiper._http import LinkError
 from gossiper._nodes import Nodes
 from gossiper._seen import WINDOW
+from gossiper._session import Session
 from gossiper.sync import Subscription
 
 STREAM_HEAD = "HTTP/1.0 200 OK\r\nGossiper-Features: x\r\nContent-Type: text/event-stream\r\n\r\n"

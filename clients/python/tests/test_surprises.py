@@ -9,9 +9,9 @@ from cluster import wait_until
 
 from gossiper import Gossiper, _blocking_view
 from gossiper._cache import Cache
-from gossiper._http import Session
 from gossiper._replica import Replica
 from gossiper._search import Search
+from gossiper._session import Session
 
 
 class SurpriseError(Exception):

@@ -9,8 +9,8 @@ from yarl import URL
 
 from ._arguments import header, split_login
 from ._errors import log
-from ._http import Session, socks_connector
 from ._proxies import Proxy, proxy_for
+from ._session import Session, socks_connector
 from ._tls import Trust
 
 File = str | os.PathLike[str]
