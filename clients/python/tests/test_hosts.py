@@ -371,3 +371,53 @@ def test_a_child_that_exits_leaves_the_tls_connections_of_its_parent_alone(clust
     """
     (warning,) = run(node.url, program).splitlines()
     assert "subscribe after the fork" in warning
+
+
+def test_aiohttp_is_imported_with_the_first_client():
+    program = """
+        import sys
+        import gossiper.sync
+
+        assert "aiohttp" not in sys.modules
+        gossiper.Gossiper(URL)
+        assert "aiohttp" in sys.modules
+    """
+    assert run("http://127.0.0.1:1", program) == ""
+
+
+def test_the_first_client_can_be_created_while_the_clock_is_frozen(cluster):
+    program = """
+        from freezegun import freeze_time
+        from gossiper.sync import Gossiper
+
+        with freeze_time("2020-01-01"):
+            topic = Gossiper(URL, timeout=60).topic("t")
+            topic.set("k", "frozen")
+        topic.set("k", "after")
+        assert topic.get("k") == "after"
+    """
+    assert run(cluster.node().url, program) == ""
+
+
+def test_a_fork_waits_for_a_thread_that_creates_the_first_client(cluster):
+    program = """
+        import os, signal, sys, threading, time
+        from gossiper import _forks
+        from gossiper.sync import Gossiper
+
+        def slow_down(event, arguments):
+            if event == "import" and arguments[0] == "aiohttp.connector":
+                importing.set()
+                time.sleep(0.3)
+
+        importing, _forks.WAIT_MAX = threading.Event(), 60
+        sys.addaudithook(slow_down)
+        threading.Thread(target=Gossiper, args=[URL]).start()
+        importing.wait()
+        if os.fork() == 0:
+            signal.alarm(30)
+            Gossiper(URL, timeout=60).members()
+            os._exit(0)
+        assert os.wait()[1] == 0
+    """
+    assert run(cluster.node().url, program) == ""

@@ -4,14 +4,18 @@ import os
 import ssl
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from yarl import URL
 
 from ._arguments import header, split_login
 from ._errors import log
+from ._forks import Step
 from ._proxies import Proxy, proxy_for
-from ._session import Session, socks_connector
 from ._tls import Trust
+
+if TYPE_CHECKING:
+    from ._session import Session
 
 File = str | os.PathLike[str]
 
@@ -28,6 +32,7 @@ class Routes:
         ca_file: str | os.PathLike[str] | None,
         trust_env: bool,
     ) -> None:
+        self._session_class = _import_session()
         self._logins = dict(map(split_login, urls))
         if not self._logins:
             raise ValueError("expected at least one URL")
@@ -70,16 +75,33 @@ class Routes:
         with suppress(ValueError):
             self._trust.reload()
 
-    def new_session(self, proxy: Proxy | None) -> Session:
-        return Session(self._trust.as_context(), proxy)
+    def new_session(self, proxy: Proxy | None) -> "Session":
+        return self._session_class(self._trust.as_context(), proxy)
 
     def describe(self, url: str) -> str:
         proxy = self.proxies[url]
         return url if proxy is None else f"{url} (through {proxy})"
 
 
+def _import_session() -> "type[Session]":
+    """Only a program that creates a client pays for aiohttp, whose import loads certificates.
+
+    The first request would be too late, because the import would count toward its timeout.
+    """
+    step = Step()
+    step.begin()
+    try:
+        from ._session import Session
+
+        return Session
+    finally:
+        step.end()
+
+
 def _remedy_for(proxy: Proxy) -> str | None:
     """Returns what to do about a proxy that the client can't use."""
+    from ._session import socks_connector
+
     try:
         url = URL(proxy.url)
         if not url.host or not (proxy.is_socks or url.scheme in ("http", "https")):
