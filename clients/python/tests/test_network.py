@@ -6,6 +6,7 @@ import ssl
 import traceback
 
 import pytest
+import uvloop
 from cluster import wait_until
 from tunnel import Tunnel
 
@@ -185,8 +186,11 @@ def test_the_cookie_of_a_load_balancer_returns_unchanged(cluster):
     assert seen == [None, "AWSALB=a/b+c=="]
 
 
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
 @pytest.mark.parametrize("is_secure", [False, True])
-def test_a_single_attempt_avoids_a_connection_that_closed_while_the_loop_stood(cluster, is_secure):
+def test_a_single_attempt_avoids_a_connection_that_closed_while_the_loop_stood(
+    cluster, is_secure, new_loop
+):
     node = cluster.tls_node() if is_secure else cluster.node()
     ca_file = cluster.folder / "ca.pem" if is_secure else None
 
@@ -196,5 +200,10 @@ def test_a_single_attempt_avoids_a_connection_that_closed_while_the_loop_stood(c
             node.kill()
             node.start()
             await client.topic("t").set("k", "new", retry=False)
+            node.kill()
+            node.start()
+            # This write has no idempotency key, so a lost connection would end it, too.
+            assert await client.topic("t").remove_prefix("k") == 1
 
-    asyncio.run(main())
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(main())

@@ -40,8 +40,6 @@ PAUSE_MIN, PAUSE_MAX = 0.05, 2.0
 LAST_LOOK = 0.5
 # A turn ends after these seconds, so that a hung node behind a load balancer can't take all turns.
 OPENING_TURN = 1.0
-# An event loop needs up to this many iterations to report that a TLS connection has closed.
-CLOSING_ITERATIONS = 4
 # A node refuses a longer URL.
 URL_MAX = 65_536
 
@@ -403,11 +401,6 @@ class Nodes:
         tried: set[str] = set()
         # A node that has answered a write has the last word on it.
         may_ask_again = request.method == "GET"
-        if not policy.may_retry:
-            # If the loop has stood still, the pool may not know yet that a node has closed an idle
-            # connection. The only attempt must not use that connection.
-            for _ in range(CLOSING_ITERATIONS):
-                await asyncio.sleep(0)
         while True:
             request.parts_max = parts_max(policy, misses)
             must_wait = turns.locked()

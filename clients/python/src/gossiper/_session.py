@@ -1,9 +1,10 @@
 """Sends single requests with aiohttp.
 
-aiohttp has the connection pool, the race between a name's addresses, and the proxies. Three of its
+aiohttp has the connection pool, the race between a name's addresses, and the proxies. Four of its
 habits don't suit this client, and the subclasses below change them:
 
 - It repeats a PUT or a DELETE after a lost connection, but only `_retries.py` may decide that.
+- It reuses a connection that the peer has closed while the event loop stood still.
 - It sends the rest of a cancelled request before it closes the socket, however long that takes.
 - Its finalizers close connections, which in the child of a fork still belong to the parent.
 """
@@ -11,6 +12,7 @@ habits don't suit this client, and the subclasses below change them:
 import io
 import json
 import logging
+import socket
 import ssl
 import warnings
 from collections.abc import Callable, Mapping
@@ -174,6 +176,8 @@ class _Connector(aiohttp.TCPConnector):
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         self._lent: WeakSet[Connection] = WeakSet()
+        self._used: WeakSet[object] = WeakSet()
+        """The protocol of each connection that has carried a request."""
 
     async def close(self, *, abort_ssl: bool = True) -> None:
         for connection in list(self._lent):
@@ -181,6 +185,15 @@ class _Connector(aiohttp.TCPConnector):
         await super().close(abort_ssl=abort_ssl)
 
     async def connect(self, *args: Any, **options: Any) -> Connection:
+        connection = await self._borrow(*args, **options)
+        # A write on a closed connection would fail in doubt, and may have no second attempt.
+        while connection.protocol in self._used and not _is_silent(connection):
+            connection.close()
+            connection = await self._borrow(*args, **options)
+        self._used.add(connection.protocol)
+        return connection
+
+    async def _borrow(self, *args: Any, **options: Any) -> Connection:
         try:
             connection = await super().connect(*args, **options)
         except Exception as error:
@@ -190,6 +203,19 @@ class _Connector(aiohttp.TCPConnector):
         connection.__class__ = _Connection
         self._lent.add(connection)
         return connection
+
+
+def _is_silent(connection: Connection) -> bool:
+    """Asks the kernel. All that can arrive on an idle connection is the news of its end."""
+    if not (connection.transport and (shared := connection.transport.get_extra_info("socket"))):
+        return False
+    try:
+        # An event loop's socket can't be read, but its duplicate can.
+        with shared.dup() as duplicate:
+            duplicate.recv(1, socket.MSG_PEEK)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
 
 
 with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
