@@ -3,12 +3,14 @@
 import asyncio
 import json
 import ssl
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler
 from itertools import islice
 from urllib.parse import parse_qs
 
 import pytest
+import uvloop
 from cluster import Cluster, wait_until
 
 from gossiper import Change, GossiperError, Message, RefusedError, UnavailableError
@@ -279,25 +281,51 @@ def test_a_damaged_key_never_looks_absent(cluster, caplog, monkeypatch):
         assert next(changes).value == "new"
 
 
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
+@pytest.mark.parametrize("scheme", ["http", "https"])
 @pytest.mark.parametrize("ending", [b"", b"HTTP/1.1 502 Bad Gateway\r\n\r\n"])
-def test_a_busy_program_gets_what_has_arrived_before_a_stream_broke(ending: bytes) -> None:
+@pytest.mark.parametrize("has_read", [False, True])
+def test_a_busy_program_gets_what_has_arrived_before_a_stream_broke(
+    cluster: Cluster,
+    new_loop: Callable[[], asyncio.AbstractEventLoop],
+    scheme: str,
+    ending: bytes,
+    has_read: bool,
+) -> None:
     async def main() -> None:
         peers: asyncio.Queue[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = asyncio.Queue()
-        server = await asyncio.start_server(lambda *it: peers.put_nowait(it), "127.0.0.1")
-        url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        session = Session(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), None)
+        server = await asyncio.start_server(lambda *it: peers.put_nowait(it), "127.0.0.1", ssl=tls)
+        url = f"{scheme}://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        session = Session(trust, None)
         sending = asyncio.create_task(session.send("GET", url, {}))
         reader, writer = await peers.get()
+        await reader.readuntil(b"\r\n\r\n")
         writer.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
         response = await sending
-        writer.write(b"4\r\nlast\r\n" + ending)
-        writer.write_eof()
-        await reader.read()  # The client closes its side when it notices the failure.
+        if has_read:
+            writer.write(b"5\r\nfirst\r\n")
+            assert await response.read_chunk() == b"first"
+        writer.write(b"4\r\nlast\r\n")
+        await work_elsewhere()
+        writer.write(ending)
+        await work_elsewhere()
+        writer.transport.abort()
+        await work_elsewhere()
         assert await response.read_chunk() == b"last"
         with pytest.raises(LinkError):
             await response.read_chunk()
         await session.aclose()
-        writer.close()
         server.close()
 
-    asyncio.run(main())
+    async def work_elsewhere() -> None:
+        for _ in range(20):
+            await asyncio.sleep(0)
+
+    tls, trust = None, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if scheme == "https":
+        cluster.make_certificates()
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(cluster.folder / "node.pem", cluster.folder / "node.key")
+        trust.load_verify_locations(cluster.folder / "ca.pem")
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(main())

@@ -57,7 +57,8 @@ class _Answer(Response):
             return await self._raw.content.readany()
         except READ_ERRORS as error:
             # aiohttp reports a failure ahead of the data that has arrived before it. That data may
-            # have the last messages of a dead node, which no other node can send.
+            # have the last messages of a dead node, which no other node can send. No public method
+            # returns it, and pausing the socket between reads loses it with uvloop and TLS.
             rest = getattr(self._raw.content, "_buffer", None)
             if rest and not self._raw.content.is_eof():
                 chunk = b"".join(rest)
