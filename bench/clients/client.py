@@ -1,4 +1,6 @@
-"""One measurement for run.py. It prints the CPU seconds of the work, without the start.
+"""One measurement for run.py. It prints the CPU seconds of the work.
+
+Only the case `script` includes the start of the process.
 
 Usage: client.py SYSTEM URL CASE COUNT SIZE NAME
 """
@@ -20,7 +22,7 @@ Call = Callable[[str], Awaitable[object]]
 
 @contextmanager
 def timed() -> Iterator[None]:
-    began = time.process_time()
+    began = 0 if CASE == "script" else time.process_time()
     yield
     print(time.process_time() - began)
 
@@ -51,6 +53,10 @@ async def with_gossiper() -> None:
 
     async with Gossiper(URL, timeout=60) as client:
         topic = client.topic(NAME)
+        if CASE == "script":
+            with timed():
+                await topic.get("k0")
+            return
         await client.members()
         if CASE == "fill-messages":
             step = 1000 if len(VALUE) < 1000 else 1
@@ -108,7 +114,10 @@ async def with_nats() -> None:
 
     async with await nats.connect(URL) as client:
         streams = client.jetstream(timeout=60)
-        if CASE == "fill-messages":
+        if CASE == "script":
+            with timed():
+                await (await streams.key_value(NAME)).get("k0")
+        elif CASE == "fill-messages":
             await streams.add_stream(name=NAME, subjects=[NAME])
             step = 1000 if len(VALUE) < 1000 else 1
             with timed():

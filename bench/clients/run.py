@@ -39,6 +39,7 @@ class Row(NamedTuple):
 
 
 def rows() -> Iterator[Row]:
+    yield Row("a script with one `get`", "script", 1)
     for language, requests in ("Python", 1000), ("JavaScript", 5000):
         yield Row("`get`", "get", requests, language=language)
         yield Row("`set`", "set", requests // 2, language=language)
