@@ -4,10 +4,15 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::Rtt;
 use crate::store::ValueIx;
 use crate::{Instant, MessageId};
+
+/// An acknowledgement that is later than this shows a pause of its sender, and not a slow link. Otherwise, a neighbor that fails
+/// right after a pause of ten seconds would hold up the next value for half a minute.
+const LATE_RTT_MAX: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug)]
 struct Sent {
@@ -85,7 +90,7 @@ impl Plain {
     pub(crate) fn on_late_ack(&mut self, now: Instant, of: MessageId) -> Option<ValueIx> {
         let (at, value) = self.overdue.remove(&of)?;
         self.sent.retain(|sent| sent.value != value);
-        self.late_rtt = Some(Rtt::with(None, now - at));
+        self.late_rtt = (now - at <= LATE_RTT_MAX).then(|| Rtt::with(None, now - at));
         Some(value)
     }
 

@@ -416,6 +416,22 @@ fn a_slow_neighbor_that_dies_is_bypassed_and_later_values_wait_500_ms() {
 }
 
 #[test]
+fn a_plain_acknowledgement_after_a_pause_does_not_delay_the_next_bypass() {
+    for pause in [2, 5, 10, 30].map(Duration::from_secs) {
+        let healthy = Experiment::on_tree(3, 1, Strategy::Tree, &[]);
+        let mut cluster = Experiment { delay_ms: 100..=100, ..healthy }.start(Mode::New);
+        cluster.pause(1, pause);
+        cluster.broadcast(0, "first");
+        cluster.run_for(pause + Duration::from_millis(150));
+        cluster.crash(1);
+        cluster.run_for(SECOND);
+        cluster.broadcast(0, "later");
+        cluster.run_for(SECOND);
+        assert_eq!(cluster.lacking("later"), NOBODY, "{pause:?}");
+    }
+}
+
+#[test]
 fn another_program_gets_500_ms_although_its_last_acknowledgement_was_late() {
     let mut root = Bench::new(0, 3, config(Strategy::Tree));
     root.give_links(&[(0, 1), (1, 2)]);
