@@ -401,6 +401,10 @@ class Nodes:
         tried: set[str] = set()
         # A node that has answered a write has the last word on it.
         may_ask_again = request.method == "GET"
+        if not (policy.may_retry and policy.may_repeat):
+            # A closed connection must not use up the only attempt. Other requests save this check.
+            for session in set(pool.http.values()):
+                session.drop_closed()
         while True:
             request.parts_max = parts_max(policy, misses)
             must_wait = turns.locked()

@@ -1,14 +1,14 @@
 """Sends single requests with aiohttp.
 
-aiohttp has the connection pool, the race between a name's addresses, and the proxies. Four of its
+aiohttp has the connection pool, the race between a name's addresses, and the proxies. Three of its
 habits don't suit this client, and the subclasses below change them:
 
 - It repeats a PUT or a DELETE after a lost connection, but only `_retries.py` may decide that.
-- It reuses a connection that the peer has closed while the event loop stood still.
 - It sends the rest of a cancelled request before it closes the socket, however long that takes.
 - Its finalizers close connections, which in the child of a fork still belong to the parent.
 """
 
+import asyncio
 import io
 import json
 import logging
@@ -100,6 +100,7 @@ class Session:
         else:
             # If aiodns is installed, the default resolver bypasses the event loop and libc.
             connector = _Connector(resolver=aiohttp.ThreadedResolver(), **options)
+        self._connector: _Connector = connector
         self._session = _Session(
             connector=connector,
             proxy=proxy.url if proxy and not proxy.is_socks else None,
@@ -126,6 +127,10 @@ class Session:
             raise LinkError(_reason_of(error)) from error
         _log.debug("%s %s: %d", method, url, raw.status)
         return _Answer(url, raw)
+
+    def drop_closed(self) -> None:
+        """Drops the idle connections that a peer has closed while the event loop stood still."""
+        self._connector.drop_closed()
 
     async def aclose(self) -> None:
         await self._session.close()
@@ -177,7 +182,7 @@ class _Connector(aiohttp.TCPConnector):
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         self._lent: WeakSet[Connection] = WeakSet()
-        self._used: WeakSet[object] = WeakSet()
+        self._used: WeakSet[Any] = WeakSet()
         """The protocol of each connection that has carried a request."""
 
     async def close(self, *, abort_ssl: bool = True) -> None:
@@ -185,16 +190,12 @@ class _Connector(aiohttp.TCPConnector):
             connection.close()
         await super().close(abort_ssl=abort_ssl)
 
-    async def connect(self, *args: Any, **options: Any) -> Connection:
-        connection = await self._borrow(*args, **options)
-        # A write on a closed connection would fail in doubt, and may have no second attempt.
-        while connection.protocol in self._used and not _is_silent(connection):
-            connection.close()
-            connection = await self._borrow(*args, **options)
-        self._used.add(connection.protocol)
-        return connection
+    def drop_closed(self) -> None:
+        for protocol in set(self._used) - {it.protocol for it in self._lent}:
+            if protocol.is_connected() and not _is_silent(protocol.transport):
+                protocol.transport.abort()
 
-    async def _borrow(self, *args: Any, **options: Any) -> Connection:
+    async def connect(self, *args: Any, **options: Any) -> Connection:
         try:
             connection = await super().connect(*args, **options)
         except Exception as error:
@@ -203,12 +204,13 @@ class _Connector(aiohttp.TCPConnector):
             raise ConnectError(_reason_of(error)) from cause
         connection.__class__ = _Connection
         self._lent.add(connection)
+        self._used.add(connection.protocol)
         return connection
 
 
-def _is_silent(connection: Connection) -> bool:
+def _is_silent(transport: asyncio.Transport) -> bool:
     """Asks the kernel. All that can arrive on an idle connection is the news of its end."""
-    if not (connection.transport and (shared := connection.transport.get_extra_info("socket"))):
+    if not (shared := transport.get_extra_info("socket")):
         return False
     try:
         # An event loop's socket can't be read, but its duplicate can.
