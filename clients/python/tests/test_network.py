@@ -173,6 +173,15 @@ def test_uvloop_verifies_certificates(cluster):
         uvloop.run(members())
 
 
+def test_an_answer_may_have_a_long_header(cluster):
+    def answer(request):
+        policy = b"Content-Security-Policy: " + b"a" * 30_000
+        request.wfile.write(b"HTTP/1.0 403 No\r\n" + policy + b"\r\n\r\n")
+
+    with pytest.raises(RefusedError):
+        cluster.client(cluster.fake(answer), retry_for=0).members()
+
+
 def test_the_cookie_of_a_load_balancer_returns_unchanged(cluster):
     def answer(request):
         seen.append(request.headers["cookie"])
@@ -204,6 +213,11 @@ def test_a_single_attempt_avoids_a_connection_that_closed_while_the_loop_stood(
             node.start()
             # This write has no idempotency key, so a lost connection would end it, too.
             assert await client.topic("t").remove_prefix("k") == 1
+        async with Gossiper(node.url, ca_file=ca_file, retry_for=0) as client:
+            await client.topic("t").set("k", "old")
+            node.kill()
+            node.start()
+            await client.topic("t").set("k", "new")
 
     with asyncio.Runner(loop_factory=new_loop) as runner:
         runner.run(main())

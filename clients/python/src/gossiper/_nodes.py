@@ -401,7 +401,7 @@ class Nodes:
         tried: set[str] = set()
         # A node that has answered a write has the last word on it.
         may_ask_again = request.method == "GET"
-        if not (policy.may_retry and policy.may_repeat):
+        if not (policy.may_retry and policy.may_repeat) or seconds < PAUSE_MIN:
             # A closed connection must not use up the only attempt. Other requests save this check.
             for session in set(pool.http.values()):
                 session.drop_closed()

@@ -31,6 +31,8 @@ from ._proxies import Proxy
 IDLE_MAX = 5.0
 # aiohttp warns of a larger body unless it can send that body in parts.
 WHOLE_BODY_MAX = 1 << 20
+# A proxy may add a long header, such as a content security policy. aiohttp's own limit is 8 KiB.
+HEADER_MAX = 64 << 10
 SOCKS_PORT = 1080
 NO_TIMEOUT = aiohttp.ClientTimeout(total=None)
 # aiohttp raises `RuntimeError` if it has closed the connection because of an invalid chunk.
@@ -108,6 +110,8 @@ class Session:
             # A load balancer may use a cookie to keep a client at one node, also at an IP address.
             # By default, aiohttp would put quotes around a value in Base64.
             cookie_jar=aiohttp.CookieJar(unsafe=True, quote_cookie=False),
+            max_line_size=HEADER_MAX,
+            max_field_size=HEADER_MAX,
             response_class=_Response,
             middlewares=[_fail_without_retry],
         )
