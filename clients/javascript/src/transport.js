@@ -5,6 +5,8 @@
 const IDLE_TIMEOUT = 5000;
 // A response stops reading from its connection while this many bytes wait for the caller.
 const BUFFER_BYTES = 64 << 10;
+// `fetch` sends these by itself. Firewalls refuse requests without a user agent, and proxies compress.
+const USUAL_HEADERS = { "user-agent": "gossiper", "accept-encoding": "gzip" };
 
 /** @typedef {{ get(name: string): string | null | undefined }} HeaderList */
 
@@ -61,7 +63,8 @@ export class Endpoint {
     const agent = this.#url.startsWith("https:") ? ca?.agent : undefined;
     if (this.#usesFetch && !agent) return sendWithFetch(this.#url, request);
     const { protocol, hostname, port, path } = (this.#address ??= addressOf(this.#url));
-    const { method, headers, body } = request;
+    const { method, body } = request;
+    const headers = { ...USUAL_HEADERS, ...request.headers };
     const options = { protocol, hostname, port, path: path + request.path, method, headers, agent };
     // Mocks replace `request`, and programs replace `globalAgent`, so both are read each time.
     const outgoing = builtin(protocol === "https:" ? "node:https" : "node:http").request(options);
@@ -104,7 +107,7 @@ function addressOf(url) {
  * @implements {Reply}
  */
 class NodeReply {
-  #incoming;
+  #body;
   /** @type {Uint8Array[]} */
   #chunks = [];
   #bytes = 0;
@@ -115,23 +118,28 @@ class NodeReply {
 
   /** @param {any} incoming An `IncomingMessage`. */
   constructor(incoming) {
-    this.#incoming = incoming;
+    let body = incoming;
+    if (incoming.headers["content-encoding"] === "gzip") {
+      const decoder = builtin("node:zlib").createGunzip();
+      body = builtin("node:stream").pipeline(incoming, decoder, () => {});
+    }
+    this.#body = body;
     this.status = incoming.statusCode;
     this.statusText = incoming.statusMessage;
     this.headers = { get: (/** @type {string} */ name) => incoming.headers[name] };
-    incoming.on("data", (/** @type {Uint8Array} */ chunk) => {
+    body.on("data", (/** @type {Uint8Array} */ chunk) => {
       this.#chunks.push(chunk);
       this.#bytes += chunk.length;
-      if (this.#bytes > BUFFER_BYTES) incoming.pause();
+      if (this.#bytes > BUFFER_BYTES) body.pause();
       this.#wake?.();
     });
-    incoming.on("end", () => {
+    body.on("end", () => {
       this.#hasEnded = true;
       this.#wake?.();
     });
     // The error only says "aborted", and `close` follows it.
-    incoming.on("error", () => {});
-    incoming.on("close", () => {
+    body.on("error", () => {});
+    body.on("close", () => {
       this.#isClosed = true;
       this.#wake?.();
     });
@@ -144,7 +152,7 @@ class NodeReply {
       await new Promise((resolve) => (this.#wake = resolve));
     }
     const chunks = this.#chunks;
-    if (this.#bytes > BUFFER_BYTES) this.#incoming.resume();
+    if (this.#bytes > BUFFER_BYTES) this.#body.resume();
     [this.#chunks, this.#bytes] = [[], 0];
     return chunks.length === 1 ? chunks[0] : builtin("node:buffer").Buffer.concat(chunks);
   }

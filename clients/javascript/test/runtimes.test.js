@@ -8,6 +8,7 @@ import { createServer, request } from "node:http";
 import { createSecureServer } from "node:http2";
 import { connect } from "node:net";
 import { promisify } from "node:util";
+import { constants, createGzip } from "node:zlib";
 import { PACKAGE, test } from "./cluster.js";
 
 /** Runs a module in a process of its own, and returns its output. */
@@ -130,6 +131,23 @@ for (const scheme of ["http", "https"]) {
     assert.deepEqual(new Set(targets), new Set([node.address]));
   });
 }
+
+test("a proxy gets a user agent, and may compress its answers", async (cluster) => {
+  const [node, seen] = [await cluster.node(), new Set()];
+  const proxy = await cluster.serve((incoming, response) => {
+    const { url, method, headers } = incoming;
+    seen.add(`${headers["user-agent"]}, ${headers["accept-encoding"]}`);
+    const compress = (answer) => {
+      delete answer.headers["content-length"];
+      response.writeHead(answer.statusCode, { ...answer.headers, "content-encoding": "gzip" });
+      answer.pipe(createGzip({ flush: constants.Z_SYNC_FLUSH })).pipe(response);
+    };
+    incoming.pipe(request(node.url + url, { method, headers }, compress).on("error", () => {}));
+  });
+  assert.equal(await run(roundTrip(proxy.url)), "€");
+  // The stream of the view refuses compression, which would hold back its events.
+  assert.deepEqual([...seen], ["gossiper, gzip", "gossiper, identity"]);
+});
 
 const MOCKS = {
   msw: `
