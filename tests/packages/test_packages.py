@@ -246,6 +246,7 @@ def test_the_image_loads_under_its_own_name(load):
 def test_the_image_runs_a_node_in_a_container(tmp_path):
     unpack_image()
     shell("mkdir secrets; bundle/rootfs/usr/local/bin/gossiperd secret >secrets/cluster.key")
+    shell("chown 65532 secrets/cluster.key")
     path = Path("bundle/config.json")
     config = json.loads(path.read_text())
     assert config["process"]["args"] == ["gossiperd", "serve"]
