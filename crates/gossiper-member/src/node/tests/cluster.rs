@@ -194,14 +194,20 @@ impl Cluster {
         }
     }
 
-    /// The sources that a packet needs, if the machines' clocks differ.
+    /// The sources that `Encoder::introduce` would send before a packet, if the machines' clocks differ.
     fn sources_of(&self, at: usize, to: usize, packet: &Packet) -> Vec<Source> {
-        let Packet::Frame { frame, .. } = packet else { return Vec::new() };
         if self.skews_s[at] == self.skews_s[to] {
             return Vec::new();
         }
-        let streams =
-            BTreeSet::from_iter(frame.rumors.iter().filter_map(|it| it.id).map(stream_of));
+        let ids = match packet {
+            Packet::Frame { frame, .. } => {
+                Vec::from_iter(frame.rumors.iter().filter_map(|it| it.id))
+            }
+            Packet::Values(Exchange::Part(part)) => part.changes.iter().map(|it| it.id).collect(),
+            Packet::Copies(copies) => copies.iter().map(|&(id, _)| id).collect(),
+            _ => return Vec::new(),
+        };
+        let streams = BTreeSet::from_iter(ids.into_iter().map(stream_of));
         let sources = self.hosts[at].log.sources();
         streams.into_iter().filter_map(|stream| sources.tell(stream, self.now_of(at).at)).collect()
     }
