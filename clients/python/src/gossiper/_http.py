@@ -1,4 +1,4 @@
-"""What the rest of the client sees of HTTP. `_session.py` implements it with aiohttp."""
+"""The HTTP types that the rest of the client uses. `_session.py` implements them with aiohttp."""
 
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol

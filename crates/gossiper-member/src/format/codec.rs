@@ -192,12 +192,7 @@ impl Encoder {
         now: Instant,
         out: &mut Vec<u8>,
     ) {
-        let (rumors, changes, copies) = match packet {
-            Packet::Frame { frame, .. } => (&frame.rumors[..], &[][..], &[][..]),
-            Packet::Values(Exchange::Part(part)) => (&[][..], &part.changes[..], &[][..]),
-            Packet::Copies(copies) => (&[][..], &[][..], &copies[..]),
-            _ => return,
-        };
+        let Some(ids) = ids_to_introduce(packet) else { return };
         if self.huge_until.is_none_or(|until| until <= now) {
             self.huge.clear();
             self.huge_until = Some(now + HUGE_KEPT_FOR);
@@ -206,8 +201,6 @@ impl Encoder {
             self.introduced.clear();
             self.introduced_until = Some(now + CLOCK_TOLD_EVERY);
         }
-        let ids = rumors.iter().filter_map(|rumor| rumor.id).chain(changes.iter().map(|it| it.id));
-        let ids = ids.chain(copies.iter().map(|&(id, _)| id));
         let mut last = None;
         for stream in ids.map(stream_of).filter(|&it| last.replace(it) != Some(it)) {
             if self.introduced.insert(stream)
@@ -465,6 +458,18 @@ impl Encoder {
         parts.push(rest);
         parts
     }
+}
+
+/// The ids of the messages in a packet, whose streams the receiver must know first. `None` if such packets have no messages.
+pub(crate) fn ids_to_introduce(packet: &Packet) -> Option<impl Iterator<Item = RumorId>> {
+    let (rumors, changes, copies) = match packet {
+        Packet::Frame { frame, .. } => (&frame.rumors[..], &[][..], &[][..]),
+        Packet::Values(Exchange::Part(part)) => (&[][..], &part.changes[..], &[][..]),
+        Packet::Copies(copies) => (&[][..], &[][..], &copies[..]),
+        _ => return None,
+    };
+    let ids = rumors.iter().filter_map(|rumor| rumor.id).chain(changes.iter().map(|it| it.id));
+    Some(ids.chain(copies.iter().map(|&(id, _)| id)))
 }
 
 impl Decoder {

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use crate::cluster::links::Event;
 use crate::cluster::members::Zoning;
 use crate::format::bookmark::Bookmark;
+use crate::format::codec::ids_to_introduce;
 use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
@@ -199,15 +200,8 @@ impl Cluster {
         if self.skews_s[at] == self.skews_s[to] {
             return Vec::new();
         }
-        let ids = match packet {
-            Packet::Frame { frame, .. } => {
-                Vec::from_iter(frame.rumors.iter().filter_map(|it| it.id))
-            }
-            Packet::Values(Exchange::Part(part)) => part.changes.iter().map(|it| it.id).collect(),
-            Packet::Copies(copies) => copies.iter().map(|&(id, _)| id).collect(),
-            _ => return Vec::new(),
-        };
-        let streams = BTreeSet::from_iter(ids.into_iter().map(stream_of));
+        let Some(ids) = ids_to_introduce(packet) else { return Vec::new() };
+        let streams = BTreeSet::from_iter(ids.map(stream_of));
         let sources = self.hosts[at].log.sources();
         streams.into_iter().filter_map(|stream| sources.tell(stream, self.now_of(at).at)).collect()
     }

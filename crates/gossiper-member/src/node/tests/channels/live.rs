@@ -357,81 +357,78 @@ fn no_held_message_from_between_two_gaps_follows_their_notice() {
 #[test]
 #[ignore = "a long simulation, which .ci/slow runs"]
 fn slow_no_mix_of_faults_leaves_a_gap_without_a_notice() {
-    for_seeds(
-        (0..30).chain([17_990_780_000_627, 17_990_780_001_123, 17_995_320_380_017]),
-        |seed| {
-            let (mut random, mut cluster) = (Random(seed), Cluster::new(3));
-            let mut draw = |count: u32| (random.bits() % count) as usize;
-            // The subscriber's node may have a longer lifetime than the publishers. It learns theirs from any of their messages.
-            let max_age = LIFETIME * [1, 100][seed as usize % 2];
-            let subscribe = |cluster: &mut Cluster| {
-                cluster.say(2, "lobby", "");
-                cluster.tail(2, max_age)
-            };
-            let (mut tail, mut said, mut is_cut) = (subscribe(&mut cluster), [0; 2], [true; 2]);
-            // The next message of each publisher, unless a notice has come since its last one.
-            let mut next = [Some(0); 2];
-            cluster.skews_s = vec![3_600, -3_600, 0];
-            cluster.connect(0, 1);
-            cluster.run_for(LIFETIME / 2);
-            for step in 0..80 {
-                let at = draw(2);
-                match draw(12) {
-                    _ if step >= 76 => {
-                        cluster.loses = Box::new(|_| false);
-                        if mem::take(&mut is_cut[step % 2]) {
-                            cluster.connect(step % 2, 2);
-                        }
-                        cluster.run_for(2 * LIFETIME);
+    let once_failing = [17_990_780_000_627, 17_990_780_001_123, 17_995_320_380_017];
+    for_seeds((0..30).chain(once_failing), |seed| {
+        let (mut random, mut cluster) = (Random(seed), Cluster::new(3));
+        let mut draw = |count: u32| (random.bits() % count) as usize;
+        // The subscriber's node may have a longer lifetime than the publishers. It learns theirs from any of their messages.
+        let max_age = LIFETIME * [1, 100][seed as usize % 2];
+        let subscribe = |cluster: &mut Cluster| {
+            cluster.say(2, "lobby", "");
+            cluster.tail(2, max_age)
+        };
+        let (mut tail, mut said, mut is_cut) = (subscribe(&mut cluster), [0; 2], [true; 2]);
+        // The next message of each publisher, unless a notice has come since its last one.
+        let mut next = [Some(0); 2];
+        cluster.skews_s = vec![3_600, -3_600, 0];
+        cluster.connect(0, 1);
+        cluster.run_for(LIFETIME / 2);
+        for step in 0..80 {
+            let at = draw(2);
+            match draw(12) {
+                _ if step >= 76 => {
+                    cluster.loses = Box::new(|_| false);
+                    if mem::take(&mut is_cut[step % 2]) {
+                        cluster.connect(step % 2, 2);
                     }
-                    0..4 => {
-                        let text = format!("{at} {}", said[at]);
-                        let records = [cluster.short_lived(at, "room", &text, LIFETIME)];
-                        // It may have waited in a freeze. A host then gives the record the earlier time.
-                        let waited = LIFETIME / 2 * u32::from(draw(4) == 0);
-                        let time_ms = records[0].time_ms() - waited.as_millis() as u64;
-                        let (records, received) =
-                            (vec![records[0].at(time_ms)], cluster.now.at - waited);
-                        let publisher = oneshot::channel().0;
-                        cluster.pass(at, Input::PublishAll { records, received, publisher });
-                        said[at] += 1;
-                    }
-                    4 => cluster.write(at, "logs", "long"),
-                    5 | 6 if mem::take(&mut is_cut[at]) => cluster.connect(at, 2),
-                    5 | 6 => {
-                        is_cut[at] = true;
-                        cluster.disconnect(at, 2);
-                    }
-                    7 => stall_history(&mut cluster),
-                    8 => cluster.loses = Box::new(|_| false),
-                    9 if draw(4) == 0 => {
-                        // A reading of a clock takes time to arrive, which makes messages seem younger.
-                        cluster.run_for(SECOND / 2);
-                        cluster.crash(2);
-                        (tail, is_cut, next) = (subscribe(&mut cluster), [true; 2], said.map(Some));
-                    }
-                    _ => cluster.run_for([SECOND / 50, SECOND, GONE_AFTER][draw(3)]),
+                    cluster.run_for(2 * LIFETIME);
                 }
-                for item in cluster.take(&tail) {
-                    match item.split_once(' ') {
-                        Some(("lost" | "lagged", "*" | "room")) => next = [None; 2],
-                        Some((at @ ("0" | "1"), number)) => {
-                            let (at, number) =
-                                (usize::from(at == "1"), number.parse::<u32>().unwrap());
-                            let expected = next[at].replace(number + 1);
-                            assert!(
-                                expected.is_none_or(|it| it == number),
-                                "seed {seed}: {item} for {expected:?}"
-                            );
-                        }
-                        _ => {}
+                0..4 => {
+                    let text = format!("{at} {}", said[at]);
+                    let records = [cluster.short_lived(at, "room", &text, LIFETIME)];
+                    // It may have waited in a freeze. A host then gives the record the earlier time.
+                    let waited = LIFETIME / 2 * u32::from(draw(4) == 0);
+                    let time_ms = records[0].time_ms() - waited.as_millis() as u64;
+                    let (records, received) =
+                        (vec![records[0].at(time_ms)], cluster.now.at - waited);
+                    let publisher = oneshot::channel().0;
+                    cluster.pass(at, Input::PublishAll { records, received, publisher });
+                    said[at] += 1;
+                }
+                4 => cluster.write(at, "logs", "long"),
+                5 | 6 if mem::take(&mut is_cut[at]) => cluster.connect(at, 2),
+                5 | 6 => {
+                    is_cut[at] = true;
+                    cluster.disconnect(at, 2);
+                }
+                7 => stall_history(&mut cluster),
+                8 => cluster.loses = Box::new(|_| false),
+                9 if draw(4) == 0 => {
+                    // A reading of a clock takes time to arrive, which makes messages seem younger.
+                    cluster.run_for(SECOND / 2);
+                    cluster.crash(2);
+                    (tail, is_cut, next) = (subscribe(&mut cluster), [true; 2], said.map(Some));
+                }
+                _ => cluster.run_for([SECOND / 50, SECOND, GONE_AFTER][draw(3)]),
+            }
+            for item in cluster.take(&tail) {
+                match item.split_once(' ') {
+                    Some(("lost" | "lagged", "*" | "room")) => next = [None; 2],
+                    Some((at @ ("0" | "1"), number)) => {
+                        let (at, number) = (usize::from(at == "1"), number.parse::<u32>().unwrap());
+                        let expected = next[at].replace(number + 1);
+                        assert!(
+                            expected.is_none_or(|it| it == number),
+                            "seed {seed}: {item} for {expected:?}"
+                        );
                     }
+                    _ => {}
                 }
             }
-            assert!(
-                iter::zip(next, said).all(|(next, said)| next.is_none_or(|it| it == said)),
-                "seed {seed}"
-            );
-        },
-    );
+        }
+        assert!(
+            iter::zip(next, said).all(|(next, said)| next.is_none_or(|it| it == said)),
+            "seed {seed}"
+        );
+    });
 }
