@@ -16,7 +16,7 @@ from network import NODES, ONE_WAY
 FOLLOWERS = [node for node in NODES if node != LEADER]
 # The seconds between two flags of a cluster. The writers take turns.
 INTERVAL = 0.2
-# At this rate, gossiperd sends no direct copies.
+# At this rate, gossiperd sends no direct copies over a congested link.
 BUSY_INTERVAL = 0.02
 BULK_VALUES, BULK_SIZE = 5, 1_000_000
 # 10 Mbit/s, in bytes per second.
