@@ -127,7 +127,8 @@ pub(crate) struct Effects<'a> {
     pub(super) has_changed_keys: bool,
     /// Whether the next tick must store the topic's note, because a start couldn't work out what has changed. A start sees
     /// which messages are too old. It can't see which were passed for the topic's count or size, or evicted, or that a
-    /// passed previous value has got another replacer.
+    /// passed previous value has got another replacer. Nor can it see why a value that has come late is the previous one:
+    /// the replay may find a change between that value and its replacer, which the node had already discarded.
     pub(super) is_note_due: bool,
     /// The passed messages that have lost their roles. The topic discards them before it returns.
     pub(super) released: Vec<Item>,
@@ -361,7 +362,8 @@ impl Topic {
             && let is_old = expiry(oldest, retention) <= fx.now
             && (is_old || limited.count > retention.count || limited.bytes > retention.bytes)
         {
-            fx.is_note_due |= !is_old;
+            let is_late_previous = oldest.role() == Role::Previous && !oldest.has(Item::IS_CHANGE);
+            fx.is_note_due |= !is_old || is_late_previous;
             self.remove(Victim::Oldest, fx);
         }
         let covered = self.covered_values_that_end(fx);

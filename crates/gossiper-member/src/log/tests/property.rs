@@ -43,8 +43,9 @@ const ME: NodeId = NodeId(9);
 const FILE_BYTES: u32 = 8 << 10;
 const SEEDS: u64 = 200;
 /// In the first seed, the total limit takes an expired value, whose tombstone then exceeds the limit again. In the second, a
-/// late change must not bring a discarded value back after a crash.
-const REGRESSIONS: [u64; 2] = [1_798_379_791_785_973, 17_990_780_001_762];
+/// late change must not bring a discarded value back after a crash. In the third, a value comes late, becomes the previous one,
+/// and must outlast a restart although it is older than the retention.
+const REGRESSIONS: [u64; 3] = [1_798_379_791_785_973, 17_990_780_001_762, 17_995_459_403_561];
 const STEPS_MAX: u32 = 300;
 
 fn wall_ms(time: i64) -> u64 {
