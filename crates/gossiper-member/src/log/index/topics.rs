@@ -375,7 +375,7 @@ impl Topics {
         self.unnoted.as_mut().map(mem::take).unwrap_or_default()
     }
 
-    /// The topics that have hit a limit since the last call.
+    /// The topics whose notes have become due since the last call.
     pub(crate) fn take_limited(&mut self) -> BTreeSet<Arc<str>> {
         mem::take(&mut self.limited)
     }
